@@ -3,8 +3,8 @@ import { waitHolders } from '../integration/containerd-lab.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
+import { hangMs, type PullResult } from './pull-limits.ts'
 import type { Machine, MirrorNode } from './testbed.ts'
-import { hangMs, type PullResult } from './verdict.ts'
 
 /** A first node starts its pull this long before the others. */
 export const headStartMs = 2000

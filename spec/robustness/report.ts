@@ -1,10 +1,6 @@
 import type { LogLine } from '../support/cluster/node-process.ts'
 import { faults } from './faults.ts'
 import { type RoundPlan, replayCommand, selectorOf } from './plan.ts'
-import { allowedCopies, registryLimitBytes } from './registry-limit.ts'
-import { type RoundResult, runRound } from './round.ts'
-import type { Testbed } from './testbed.ts'
-import { excerptOf, repeatedLayers, saveTimeline, takeTimeline } from './timeline.ts'
 import {
   delayMsOf,
   mebibytes,
@@ -12,7 +8,11 @@ import {
   registryViolations,
   seconds,
   violationsOf,
-} from './verdict.ts'
+} from './pull-limits.ts'
+import { allowedCopies, registryLimitBytes } from './registry-limit.ts'
+import { type RoundResult, runRound } from './round.ts'
+import type { Testbed } from './testbed.ts'
+import { excerptOf, repeatedLayers, saveTimeline, takeTimeline } from './timeline.ts'
 
 export interface RoundReport {
   /** One line. */

@@ -8,10 +8,10 @@ import { isMeasuring, measure } from '../support/limits.ts'
 import { beyondGate } from '../support/scope.ts'
 import { registryKinds } from '../support/upstream-registry.ts'
 import { planRound, selectScenarios } from './plan.ts'
+import { hangMs, latenessOf, violationsOf } from './pull-limits.ts'
 import { checkRound, limitOf } from './report.ts'
 import type { RoundResult } from './round.ts'
 import { startTestbed, type Testbed } from './testbed.ts'
-import { hangMs, latenessOf, violationsOf } from './verdict.ts'
 
 const seed = simulationSeed(1)
 

@@ -18,10 +18,10 @@ import {
   waitAnnounced,
   waitAvailableOffline,
 } from './pull.ts'
+import { type Comparison, hangMs, type Quarantine } from './pull-limits.ts'
 import { unavoidableCopies } from './registry-limit.ts'
 import { linkRate, type Machine, type MirrorNode, type Testbed } from './testbed.ts'
 import { slowUplinkMbit } from './uplink.ts'
-import { type Comparison, hangMs, type Quarantine } from './verdict.ts'
 import { prepareWorkload } from './workload.ts'
 
 export interface RoundResult {

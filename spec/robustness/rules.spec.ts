@@ -3,9 +3,9 @@ import { test } from 'node:test'
 import { status as grpcStatus } from '@grpc/grpc-js'
 import { isUnavoidableFailure } from './link-outage.ts'
 import { planRound, selectorOf, selectScenarios } from './plan.ts'
+import { quarantineViolations, registryViolations, violationsOf } from './pull-limits.ts'
 import { registryLimitBytes, unavoidableCopies } from './registry-limit.ts'
 import { uplinkStates } from './uplink.ts'
-import { quarantineViolations, registryViolations, violationsOf } from './verdict.ts'
 
 test('one pass covers every scenario, and each round can be replayed alone', () => {
   const all = selectScenarios([])

@@ -6,12 +6,12 @@ import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { measure } from '../support/limits.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { beyondGate } from '../support/scope.ts'
+import { hangMs, latenessOf, registryViolations, violationsOf } from './pull-limits.ts'
 import { registryLimitBytes } from './registry-limit.ts'
 import { failuresOf, Scene, type Situation, type SituationResult } from './situations/scene.ts'
 import { situations } from './situations/situations.ts'
 import { startTestbed, type Testbed } from './testbed.ts'
 import { excerptOf } from './timeline.ts'
-import { hangMs, latenessOf, registryViolations, violationsOf } from './verdict.ts'
 
 const start = ({ testbed }: Situation) => startTestbed({ ...testbed, registryKind: 'token' })
 

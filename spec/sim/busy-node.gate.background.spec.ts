@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { downloadSlots } from '../../lib/base/core/lookup.ts'
+import { checkLimits } from './limit-check.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { type BusyPull, busyPull, shapedImage, starvedShare } from './rollout/busy-node.ts'
-import { verdictOf } from './verdict.ts'
 import './speed-ups.ts'
 
 const shapes = [1, 4, 30, 'uneven'] as const
@@ -29,7 +29,7 @@ for (const [sizeMb, busy] of [
       const { selector } = cluster.node(0)
       assert.equal(selector.penaltyOf(cluster.node(busy).peerId), undefined)
       if (busy === 1) assert.ok(Number.isFinite(selector.starvedAtMs))
-      return verdictOf(outcome, { seconds: control.seconds + 10 })
+      return checkLimits(outcome, { seconds: control.seconds + 10 })
     }))
 }
 
@@ -37,14 +37,14 @@ test('a busy node is at most 10 s late in a pull of three minutes', () =>
   assertSweep(longPullSeeds, async (seed) => {
     const pull = pullOf(seed, 14e9)
     const control = await busyPull({ ...pull, network: { seed, hasMirror: false } })
-    return verdictOf(await busyPull(pull), { seconds: control.seconds + 10 })
+    return checkLimits(await busyPull(pull), { seconds: control.seconds + 10 })
   }))
 
 test('a busy node that sees a favoured containerd is at most 10 s late', () =>
   assertSweep(consecutiveSeeds(4), async (seed) => {
     const pull = pullOf(seed, 100e6, { containerdShare: 0.4, seesContainerd: true })
     const control = await busyPull({ ...pull, network: { seed, hasMirror: false } })
-    return verdictOf(await busyPull(pull), { seconds: control.seconds + 10 })
+    return checkLimits(await busyPull(pull), { seconds: control.seconds + 10 })
   }))
 
 describe('a busy node stays with its peers', () => {
@@ -55,7 +55,7 @@ describe('a busy node stays with its peers', () => {
   ] as const) {
     test(`if the registry ${name}`, () =>
       assertSweep(consecutiveSeeds(4), async (seed) =>
-        verdictOf(await busyPull(pullOf(seed, 100e6, { holder: 'old' }, network)), { registryCopies }),
+        checkLimits(await busyPull(pullOf(seed, 100e6, { holder: 'old' }, network)), { registryCopies }),
       ))
   }
 
@@ -76,13 +76,13 @@ describe('a busy node stays with its peers', () => {
       const { errors } = await busyPull(pull, (line) => {
         left += Number(line.includes('"reason":"cpu-starved"'))
       })
-      return verdictOf({ errors, left }, { left: 0 })
+      return checkLimits({ errors, left }, { left: 0 })
     }))
 
   test("without a trial if it sees that containerd's share of the CPU is similar", () =>
     assertSweep(consecutiveSeeds(8), async (seed) => {
       const pull = pullOf(seed, 100e6, { containerdShare: 1.5 * starvedShare, seesContainerd: true })
-      return verdictOf(await busyPull(pull), { registryCopies: 0 })
+      return checkLimits(await busyPull(pull), { registryCopies: 0 })
     }))
 
   test('without a trial if it waits for a CPU most of the time, but less than three quarters of it', async () => {
@@ -95,6 +95,6 @@ describe('a busy node stays with its peers', () => {
   test('in a rollout behind an uplink of 10 Mbit/s', () =>
     assertSweep(consecutiveSeeds(8), async (seed) => {
       const pull = pullOf(seed, 30e6, { holder: 'none', pullers: 3 }, { registryMbit: 10 })
-      return verdictOf(await busyPull(pull), { registryCopies: 1.1 })
+      return checkLimits(await busyPull(pull), { registryCopies: 1.1 })
     }))
 })

@@ -1,7 +1,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import type { MirrorSet } from '../../lib/base/core/cluster.ts'
 import { StarlingError } from '../../lib/base/core/errors.ts'
-import type { BroadcastBus, BroadcastVerdict, PeerRpc } from '../../lib/base/core/messaging.ts'
+import type { BroadcastBus, BroadcastValidation, PeerRpc } from '../../lib/base/core/messaging.ts'
 import { type PeerId, peerIdFromPublicKey } from '../../lib/base/core/peer-id.ts'
 import type { Logger, Metrics } from '../../lib/base/core/ports.ts'
 import { OfferFilter } from '../../lib/base/core/reference.ts'
@@ -233,7 +233,12 @@ export class CatalogCluster {
     return preferConnected(idsOf(all), new Set(idsOf(connected)), isCatchingUp, this.kernel.rng)
   }
 
-  #hear(node: SimCatalog, registry: string, from: PeerId, message: Uint8Array): BroadcastVerdict | undefined {
+  #hear(
+    node: SimCatalog,
+    registry: string,
+    from: PeerId,
+    message: Uint8Array,
+  ): BroadcastValidation | undefined {
     const { life } = node
     if (life === undefined || !life.topics.has(registry)) return undefined
     const verdict = life.listener(registry, from, message)

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { OwnLink } from '../../lib/mirror/routing/capacity/own-link.ts'
+import { checkLimits } from './limit-check.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { layersOf, mbit, type Network, network, sizeOf } from './rollout/network.ts'
-import { verdictOf } from './verdict.ts'
 import './speed-ups.ts'
 
 const seeds = consecutiveSeeds(4)
@@ -24,7 +24,7 @@ for (const [sizesMib, sweepSeeds] of [
     await assertSweep(sweepSeeds, async (seed) => {
       const layers = layersOf(`${seed}`, ...sizesMib)
       const outcome = await newCluster(3, { seed, registryMbit: 9 }).start(layers).finish()
-      return verdictOf(outcome, { registryCopies: 1.1, seconds: (1.1 * sizeOf(layers)) / (9 * mbit) })
+      return checkLimits(outcome, { registryCopies: 1.1, seconds: (1.1 * sizeOf(layers)) / (9 * mbit) })
     })
   })
 }
@@ -63,7 +63,7 @@ for (const holders of [[], [0]]) {
       const layers = layersOf(`${seed}`, 120)
       const cluster = newCluster(4, { seed, nodeMbit: 40, registryMbit: 1000 }).hold(holders, layers)
       const limits = { registryCopies: 1.1 - holders.length, seconds: (1.2 * sizeOf(layers)) / (40 * mbit) }
-      return verdictOf(await cluster.start(layers).finish(), limits)
+      return checkLimits(await cluster.start(layers).finish(), limits)
     }))
 }
 
@@ -76,6 +76,6 @@ for (const sizesMib of [[64], [40, 40, 40]]) {
       const cluster = newCluster(3, { ...links, seed, hasZoneLabels: false, spreadMs: 1000 })
       const outcome = await cluster.hold([0], layers).start(layers).finish()
       assert.ok(outcome.registryCopies > 0, `seed ${seed} has no trial`)
-      return verdictOf(outcome, { zoneCopies: 1.05, seconds: (1.1 * sizeOf(layers)) / (40 * mbit) })
+      return checkLimits(outcome, { zoneCopies: 1.05, seconds: (1.1 * sizeOf(layers)) / (40 * mbit) })
     }))
 }

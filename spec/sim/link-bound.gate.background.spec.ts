@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { digestOf } from '../mirror/flights/planner/support.ts'
+import { checkLimits } from './limit-check.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { firstRollout, linkBoundCase } from './rollout/link-bound.ts'
 import { Download } from './rollout/machine.ts'
 import { image, imageName, layersOf, mbit, mib, type Network, network } from './rollout/network.ts'
-import { verdictOf } from './verdict.ts'
 import './speed-ups.ts'
 
 async function rollOut(nodes: number, holders: number, seed: number, more: Partial<Network> = {}) {
@@ -25,7 +25,7 @@ for (const [nodes, holders, maxTime, maxCopies] of [
 ] as const) {
   test(`${nodes} nodes with ${holders} holders need at most ${maxTime} times the link time`, () =>
     assertSweep(consecutiveSeeds(nodes < 10 ? 2 : 1), async (seed) =>
-      verdictOf(await rollOut(nodes, holders, seed), { time: maxTime, registryCopies: maxCopies }),
+      checkLimits(await rollOut(nodes, holders, seed), { time: maxTime, registryCopies: maxCopies }),
     ))
 }
 
@@ -33,7 +33,10 @@ test('4 nodes keep those limits in a rollout of three minutes', () =>
   assertSweep(longPullSeeds, async (seed) => {
     const holders = seed % 2
     const outcome = await firstRollout({ ...linkBoundCase(4, holders, seed), limitSeconds: 180 })
-    return verdictOf(outcome, { seconds: (holders === 0 ? 1.25 : 1.3) * 180, registryCopies: 1.1 - holders })
+    return checkLimits(outcome, {
+      seconds: (holders === 0 ? 1.25 : 1.3) * 180,
+      registryCopies: 1.1 - holders,
+    })
   }))
 
 test('12 nodes on slow links pass on layers of a few MiB in chains too', () =>
@@ -41,7 +44,7 @@ test('12 nodes on slow links pass on layers of a few MiB in chains too', () =>
     const sizeBytes = 60 * mib
     const cluster = new Cluster(network(12, { seed, nodeMbit: 20, registryMbit: 1000, registry: 'private' }))
     const outcome = await cluster.start(unevenImage({ seed, sizeBytes }, 14)).finish()
-    return verdictOf(outcome, { seconds: (1.18 * sizeBytes) / (20 * mbit) })
+    return checkLimits(outcome, { seconds: (1.18 * sizeBytes) / (20 * mbit) })
   }))
 
 test('without a read-ahead, the same rollout leaves links idle', async () => {
@@ -54,7 +57,7 @@ test('a chain through three zones runs at the link rate too', () =>
     consecutiveSeeds(1),
     async (seed) => {
       const outcome = await rollOut(9, 0, seed, { zones: [0, 1, 2, 0, 1, 2, 0, 1, 2], zoneMbit: 10_000 })
-      return verdictOf(outcome, { time: 1.25 })
+      return checkLimits(outcome, { time: 1.25 })
     },
     0,
   ))
@@ -97,7 +100,7 @@ test('an old low rate does not keep a pull at a slow holder after the uplink has
       cluster.registry.bytesPerSecond = 1000 * mbit
       cluster.node(0).up.bytesPerSecond = 6 * mbit
       const layers = unevenImage({ seed, sizeBytes: 56 * mib }, 14)
-      return verdictOf(await cluster.hold([0], layers).start(layers).finish(), { seconds: 3 + 10 })
+      return checkLimits(await cluster.hold([0], layers).start(layers).finish(), { seconds: 3 + 10 })
     },
     0,
   ))
@@ -132,7 +135,7 @@ for (const [registry, holders] of [
         const layers = layersOf('a', 0.01, 0.05, 20)
         const cluster = new Cluster(network(4, { ...links, seed, registry })).hold(holders, layers)
         const outcome = await cluster.start(({ zone }) => (zone === 1 ? layers : [])).finish()
-        return verdictOf(outcome, { zoneCopies: 1.15 })
+        return checkLimits(outcome, { zoneCopies: 1.15 })
       },
       0,
     ))

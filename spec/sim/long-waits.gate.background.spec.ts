@@ -1,12 +1,12 @@
 /** Situations in which a pull could wait for minutes, although a faster source exists. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { checkLimits } from './limit-check.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { type Layer, layersOf, mib, type Network, network } from './rollout/network.ts'
 import { randomCase, runCase } from './rollout/sweep.ts'
-import { verdictOf } from './verdict.ts'
 import './speed-ups.ts'
 
 const seeds = consecutiveSeeds(2)
@@ -23,7 +23,7 @@ for (const sizeMib of [0.03, 5]) {
         cluster.start(({ index }) => (index === 0 ? layers : []))
         await cluster.run(1000)
         const outcome = await cluster.start(({ index }) => (index === 1 ? layers.slice(0, 1) : [])).finish()
-        return verdictOf(outcome, { seconds: 10 })
+        return checkLimits(outcome, { seconds: 10 })
       },
       0,
     ))
@@ -49,7 +49,7 @@ async function slowDownAfterTrial(seed: number, holders: readonly number[]) {
   const layers = unevenImage({ seed, sizeBytes: 700 * mib }, 30)
   const outcome = await slowDown({ nodes: 5, seed, registryRoundTripMs: 200 }, holders, layers, 12_000)
   // The link time is 29 s, and the slow source would need 15 minutes.
-  return verdictOf(outcome, { seconds: 2 * 29 })
+  return checkLimits(outcome, { seconds: 2 * 29 })
 }
 
 for (const holders of [[], [0]]) {
@@ -61,7 +61,7 @@ test('a source that becomes slow after a minute is left in a rollout of three mi
   assertSweep(longPullSeeds, async (seed) => {
     const layers = unevenImage({ seed, sizeBytes: 4300 * mib }, 30)
     const links = { nodes: 3, seed, registryRoundTripMs: 200 }
-    return verdictOf(await slowDown(links, seed % 2 === 0 ? [] : [0], layers, 60_000), {
+    return checkLimits(await slowDown(links, seed % 2 === 0 ? [] : [0], layers, 60_000), {
       seconds: 1.25 * 180 + 10,
     })
   }))
@@ -77,7 +77,7 @@ test('a slow holder gets a trial although the transfers from its relay always re
     [237, 417],
     async (seed) => {
       const layers = unevenImage({ seed, sizeBytes: 500 * mib }, 30)
-      return verdictOf(await slowDown({ nodes: 3, seed, registryRoundTripMs: 200 }, [0], layers, 9000), {
+      return checkLimits(await slowDown({ nodes: 3, seed, registryRoundTripMs: 200 }, [0], layers, 9000), {
         seconds: 21 + 10,
       })
     },
@@ -89,7 +89,7 @@ test('a tiny layer from a distant registry does not keep large layers at a slow 
     const links = { nodes: 2 + (seed % 3), seed, registryRoundTripMs: 100 + 50 * (seed % 5) }
     const layers = layersOf(`${seed}`, 100, 100, 100, 100, 0.3, 0.1)
     const outcome = await slowDown(links, seed % 2 === 0 ? [] : [0], layers, 1000 * (1 + (seed % 7)))
-    return verdictOf(outcome, { seconds: 2 * 17 })
+    return checkLimits(outcome, { seconds: 2 * 17 })
   }))
 
 test('followers do not wait for a hung trial until its download times out', async () => {

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { checkLimits, missOf } from './limit-check.ts'
 import { assertSweep, isAccepted, judgeSweep } from './misses.ts'
-import { missOf, verdictOf } from './verdict.ts'
 
 const seeds = [...Array(40).keys()]
 const sweep = (missing: number, errors: string[] = []) =>
   assertSweep(seeds, async (seed) =>
-    verdictOf({ errors: seed === 9 ? errors : [], copies: [1, seed < missing ? 1.2 : 1] }, { copies: 1.1 }),
+    checkLimits({ errors: seed === 9 ? errors : [], copies: [1, seed < missing ? 1.2 : 1] }, { copies: 1.1 }),
   )
 
 test('a sweep tolerates its share of misses, and no more', async () => {

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import { beforeEach, type TestContext } from 'node:test'
 import { type KnownSweepMiss, knownSweepMisses } from '../support/known-misses.ts'
 import { isMeasuring, type Measurement, record, resultOf } from '../support/limits.ts'
+import type { LimitCheck, Miss } from './limit-check.ts'
 import { simulationSeed } from './random.ts'
-import type { Miss, Verdict } from './verdict.ts'
 
 /** No run may exceed a limit by more than this factor, unless it is a known miss. */
 const worstFactor = 1.25
@@ -70,7 +70,7 @@ beforeEach((t) => {
 /** Runs each seed, and fails on any error, or by `judgeSweep`. A test has one sweep, because its name selects the known misses. */
 export async function assertSweep(
   seeds: readonly number[],
-  run: (seed: number) => Promise<Verdict | readonly Verdict[]>,
+  run: (seed: number) => Promise<LimitCheck | readonly LimitCheck[]>,
   maxShare = 0.05,
 ): Promise<void> {
   const runs = new Map<string, readonly Miss[]>()

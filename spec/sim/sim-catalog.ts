@@ -1,5 +1,5 @@
 import type { CatalogService } from '../../lib/base/core/cluster.ts'
-import type { BroadcastVerdict } from '../../lib/base/core/messaging.ts'
+import type { BroadcastValidation } from '../../lib/base/core/messaging.ts'
 import type { PeerId } from '../../lib/base/core/peer-id.ts'
 import type { Identity } from '../cluster/catalog/replica/support.ts'
 
@@ -9,7 +9,7 @@ export type Hearer = (
   registry: string,
   from: PeerId,
   message: Uint8Array,
-) => BroadcastVerdict | undefined
+) => BroadcastValidation | undefined
 
 type Answer = (from: PeerId, frame: Uint8Array) => AsyncIterable<Uint8Array> | Iterable<Uint8Array>
 
@@ -17,7 +17,7 @@ type Answer = (from: PeerId, frame: Uint8Array) => AsyncIterable<Uint8Array> | I
 export interface Life {
   readonly catalog: CatalogService
   readonly topics: Set<string>
-  listener: (registry: string, from: PeerId, message: Uint8Array) => BroadcastVerdict
+  listener: (registry: string, from: PeerId, message: Uint8Array) => BroadcastValidation
   answer: Answer | undefined
   /** For I6: the newest checkpoint of each origin that this run has reported to peers. */
   readonly shown: Map<string, readonly [number, number]>

@@ -1,11 +1,11 @@
 /** A slow or hung node slows only itself. The registry needs credentials, and the odd seeds begin with an earlier pull. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
+import { checkLimits } from './limit-check.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster, type Outcome } from './rollout/cluster.ts'
 import { unevenImage } from './rollout/fault-round.ts'
 import { configOf, type Layer, mbit, mib, type Network, network } from './rollout/network.ts'
-import { verdictOf } from './verdict.ts'
 import './speed-ups.ts'
 
 const seeds = consecutiveSeeds(2)
@@ -35,7 +35,7 @@ async function start(nodes: number, more: Partial<Network> & { seed: number }): 
 }
 
 const within = (outcome: Outcome, [seconds, registryCopies]: [number, number]) =>
-  verdictOf(outcome, { seconds, registryCopies })
+  checkLimits(outcome, { seconds, registryCopies })
 
 /** Without Starling, each node needs this long for 25 MB on its link of 100 Mbit/s. */
 const aloneSeconds = 2
@@ -98,12 +98,12 @@ for (const [nodes, nodeMbit, registryMbit, sizeMib] of [
   test(`measuring a registry of ${registryMbit} Mbit/s costs less than a tenth of a zone's first rollout, and nothing later`, async () => {
     await assertSweep(seeds, async (seed) => {
       const cluster = new Cluster(network(nodes, { seed, nodeMbit, registryMbit, registry: 'private' }))
-      const verdicts = []
+      const checks = []
       for (const copies of [1.1, 1.001]) {
         const outcome = await cluster.start(uneven(seed + 1000 * copies, sizeMib * mib)).finish()
-        verdicts.push(within(outcome, [(1.25 * sizeMib * mib) / (registryMbit * mbit) + 2, copies]))
+        checks.push(within(outcome, [(1.25 * sizeMib * mib) / (registryMbit * mbit) + 2, copies]))
       }
-      return verdicts
+      return checks
     })
   })
 }
@@ -139,7 +139,7 @@ describe("after all nodes have measured a holder's slow link", () => {
           if (cluster.node(0).uploads.size > 1) sharedMs += stepMs
         })
       // One observation can coincide with the request for the config.
-      return verdictOf({ ...outcome, sharedMs }, { sharedMs: 100 })
+      return checkLimits({ ...outcome, sharedMs }, { sharedMs: 100 })
     }))
 
   test('a long rollout bypasses a relay that is now as slow', () =>
@@ -171,7 +171,7 @@ test('one node leads all layers of an image, and no request is requeued', async 
     const outcome = await cluster.start(even(30)(seed, 6 * mib)).finish()
     const leaders = cluster.nodes.filter(({ received }) => received.registry > 0).length
     const figures = { ...outcome, leaders, requeues: cluster.requeues }
-    return verdictOf(figures, { seconds: 2, registryCopies: 1.001, leaders: 1, requeues: 0 })
+    return checkLimits(figures, { seconds: 2, registryCopies: 1.001, leaders: 1, requeues: 0 })
   })
 })
 

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { isMeasuring } from '../support/limits.ts'
+import { checkLimits } from './limit-check.ts'
 import { assertSweep, consecutiveSeeds, longPullSeeds } from './misses.ts'
 import { Cluster, type Outcome } from './rollout/cluster.ts'
 import { type FaultRound, runFaultRound, slowMbit } from './rollout/fault-round.ts'
@@ -18,7 +19,6 @@ import {
   trialVerdicts,
   withEffectiveFault,
 } from './rollout/sweep.ts'
-import { verdictOf } from './verdict.ts'
 import './speed-ups.ts'
 
 const seeds = consecutiveSeeds(3)
@@ -27,7 +27,7 @@ const unlimited = 10_000
 type Limits = Partial<Record<Exclude<keyof Outcome, 'errors'>, number>>
 
 function assertWithin(outcome: Outcome, limits: Limits): void {
-  assert.deepEqual(verdictOf(outcome, limits), { errors: [], misses: [] })
+  assert.deepEqual(checkLimits(outcome, limits), { errors: [], misses: [] })
 }
 
 const secondsFor = (sizeMib: number, rateMbit: number) => (1.25 * sizeMib * mib) / (rateMbit * mbit) + 2
@@ -51,7 +51,7 @@ async function judge(one: Case) {
 
 type Judged = Awaited<ReturnType<typeof judge>>
 
-const lateVerdicts = (rounds: Judged) => rounds.map((round) => verdictOf(round, { late: lateSeconds }))
+const checkLateness = (rounds: Judged) => rounds.map((round) => checkLimits(round, { late: lateSeconds }))
 
 /** Runs each seed's case once for all tests. */
 function judgeOnce(of: (seed: number) => Case) {
@@ -75,7 +75,7 @@ function testRollouts(
   if (seeds.length === 0) return
   test(`${name} rarely miss their limits`, () => assertSweep(seeds, roundsOf, shares.missed))
   test(`${name} are rarely over 10 s late`, () =>
-    assertSweep(seeds, async (seed) => lateVerdicts(await roundsOf(seed)), lateShare))
+    assertSweep(seeds, async (seed) => checkLateness(await roundsOf(seed)), lateShare))
 }
 
 for (const [duration, scale, maxNodes, sweepSeeds] of [
@@ -107,7 +107,7 @@ for (const [duration, scale, maxNodes, sweepSeeds] of [
 
 describe('the known lateness does not grow', () => {
   const assertLateness = (one: Case) =>
-    assertSweep([one.network.seed], async () => lateVerdicts(await judge(one)))
+    assertSweep([one.network.seed], async () => checkLateness(await judge(one)))
   const healthy = caseOf(72_009, false, 5)
   test('in a healthy rollout of 22 MiB', () => assertLateness(healthy))
   test('in the same rollout with five times the data', () => assertLateness(scaled(healthy, 5)))
@@ -126,7 +126,7 @@ test('peers at a round trip of 646 ms are not left during slow start', async () 
   assert.ok(first && second)
   // A known miss: the holder's zone has no third node to test a link with, so it spends the only layer on a trial.
   await assertSweep([46], async () => first)
-  assert.deepEqual(verdictOf(first, { late: lateSeconds, registryCopies: 1 }), { errors: [], misses: [] })
+  assert.deepEqual(checkLimits(first, { late: lateSeconds, registryCopies: 1 }), { errors: [], misses: [] })
   assert.deepEqual([second.misses, second.late <= lateSeconds], [[], true])
 })
 
@@ -282,7 +282,9 @@ describe('after a fault of the only source', () => {
   const sizeBytes = 12 * mib
   const secondsAt = (rateMbit: number) => sizeBytes / (rateMbit * mbit)
   const assertRounds = (round: Omit<FaultRound, 'seed' | 'sizeBytes'>, limits: Limits) =>
-    assertSweep(seeds, async (seed) => verdictOf(await runFaultRound({ ...round, sizeBytes, seed }), limits))
+    assertSweep(seeds, async (seed) =>
+      checkLimits(await runFaultRound({ ...round, sizeBytes, seed }), limits),
+    )
 
   for (const role of ['holder', 'leader'] as const) {
     test(`every node leaves a ${role} that is five times slower than a shared uplink`, async () => {

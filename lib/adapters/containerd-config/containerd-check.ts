@@ -1,5 +1,5 @@
 // Checks containerd's own configuration for settings that bypass the mirror or discard layers. cri-settings.ts computes
-// the effective settings, containerd-verdicts.ts evaluates them, and registry-change.ts corrects them.
+// the effective settings, containerd-results.ts evaluates them, and registry-change.ts corrects them.
 
 import { type CheckLine, mirrorBypassed, warning, wrong } from '../../base/core/check-line.ts'
 import type { ContainerdStoreConfig, NodeConfig } from '../../base/core/config.ts'
@@ -13,7 +13,7 @@ import {
   k0sFile,
   readTemplates,
 } from './containerd-files.ts'
-import { type ContainerdFacts, containerdLines } from './containerd-verdicts.ts'
+import { type ContainerdFacts, containerdLines } from './containerd-results.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { askCriSettings } from './cri-status.ts'
 import { isInSnapRevision, snapRevisionAdvice } from './microk8s.ts'
@@ -49,12 +49,12 @@ export async function containerdCheck(
   const running = known ?? (await askContainerd(socket).catch(() => undefined))
   const lines: CheckLine[] = []
   if (running?.criProblem !== undefined) {
-    const verdict = wrong(
+    const result = wrong(
       'CONTAINERD_CONFIG_INVALID',
       `the CRI plugin failed to load: ${running.criProblem}`,
       mirrorBypassed,
     )
-    lines.push({ what: 'containerd', ...verdict })
+    lines.push({ what: 'containerd', ...result })
   }
   const facts = { certsDir, place: deploymentKind(), lazyPulls, retainLayers, patch: running?.patch }
   const found = file ?? (await firstReadable(containerdConfigFiles(socket)))

@@ -6,8 +6,8 @@ import {
   hasCriSection,
   isSettled,
   registryLines,
+  registryResult,
   registrySections,
-  registryVerdict,
 } from './registry-advice.ts'
 import { editToml, sectionLines, type TomlValue, tomlTable, valueAt } from './toml-edit.ts'
 
@@ -71,7 +71,7 @@ export function planContainerd(
   const [main] = files
   if (main === undefined) return [{ path: mainFile, before: undefined, after: newFile(version, certsDir) }]
   if (isSettled(criSettings(files, version), certsDir)) return []
-  const { verdict, lines } = registryVerdict(files, version, certsDir, 'machine')
+  const { verdict, lines } = registryResult(files, version, certsDir, 'machine')
   if (verdict === 'wrong' && lines === undefined) return undefined
   const own = ownFile(files, version)
   if (own !== undefined) {

@@ -1,5 +1,5 @@
 import { advice } from '../../base/core/advice.ts'
-import { mirrorBypassed, ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
+import { type CheckResult, mirrorBypassed, ok, warning, wrong } from '../../base/core/check-line.ts'
 import type { Place } from '../../base/system/deployment-kind.ts'
 import { sourceOfGenerated, type TemplateFacts } from './containerd-files.ts'
 import {
@@ -110,14 +110,14 @@ export const mismatchRemedy = (place: Place, configPath: string, onHost: string)
  * @param files the main file first; empty if there is none
  * @param isLoaded containerd is running with these files, which overrides any prediction that it rejects them
  */
-export function registryVerdict(
+export function registryResult(
   files: readonly ConfigFile[],
   version: ContainerdVersion,
   certsDir: string,
   place: Place,
   isLoaded = false,
   templates: readonly TemplateFacts[] = [],
-): Verdict {
+): CheckResult {
   const predicted = criSettings(files, version)
   const settings = isLoaded ? { ...predicted, refusal: undefined } : predicted
   const { configPath, refusal, severalOnlyWith } = settings
@@ -144,7 +144,7 @@ export function registryVerdict(
     return wrong('MIRRORS_CONFLICT', `${effect}: ${conflicts.join(', ')}; ${remedy}`, mirrorBypassed)
   }
   const lines = registryLines(files[0], version, certsDir)
-  const missing = (why: string, remedy = remedyIn(files[0]?.path)): Verdict => ({
+  const missing = (why: string, remedy = remedyIn(files[0]?.path)): CheckResult => ({
     ...wrong('CONFIG_PATH_WRONG', `${why}; ${remedy}`, mirrorBypassed),
     lines,
   })

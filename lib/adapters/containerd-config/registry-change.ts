@@ -14,7 +14,7 @@ import {
 } from './containerd-plan.ts'
 import { type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { nodeadmFolder, planNodeadm, removeNodeadm } from './nodeadm-file.ts'
-import { readsFolder, registryLines, registryVerdict, remedyOf } from './registry-advice.ts'
+import { readsFolder, registryLines, registryResult, remedyOf } from './registry-advice.ts'
 
 /** The backup that `starling cleanup` restores. */
 const keptName = (path: string) => `${path}.kept-by-starling`
@@ -29,7 +29,7 @@ function refusalOf(
   version: ContainerdVersion,
   certsDir: string,
 ): StarlingError {
-  const { verdict, detail, lines } = registryVerdict(files, version, certsDir, 'machine')
+  const { verdict, detail, lines } = registryResult(files, version, certsDir, 'machine')
   if (verdict === 'wrong' && lines === undefined) return refuse(mainFile, detail)
   const generator = generatorOf(files[0]?.text ?? '')
   if (generator !== undefined) {

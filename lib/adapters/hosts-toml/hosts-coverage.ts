@@ -4,7 +4,7 @@ import { mirrorUrl } from '../../base/config/mirror-url.ts'
 import { rancherFiles, wildcardGapWarning } from '../../base/config/rancher-registries.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { advice } from '../../base/core/advice.ts'
-import { mirrorBypassed, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
+import { type CheckResult, mirrorBypassed, warning, wrong } from '../../base/core/check-line.ts'
 import { isMirrored, isShareable } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { isRegistryHost } from '../../base/core/reference.ts'
@@ -110,7 +110,7 @@ const maxCheckedRegistries = 100
 export async function missingMirrorEntries(
   config: NodeConfig,
   registries: RegistriesPlan,
-): Promise<Verdict | undefined> {
+): Promise<CheckResult | undefined> {
   const { certsDir, registry, store } = config
   if (store.type !== 'containerd' || registry.plainListen !== undefined) return undefined
   const isOwn = ownMirror(config)

@@ -1,5 +1,5 @@
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
-import { mirrorBypassed, type Verdict, warning } from '../../base/core/check-line.ts'
+import { type CheckResult, mirrorBypassed, warning } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { type HostsSnapshot, unknownHosts } from '../../base/core/hosts-snapshot.ts'
@@ -39,7 +39,7 @@ export interface HostsTomlSync extends Service {
   /** Why the files cannot be updated or used, in one line. */
   problem(): string | undefined
   /** Reports registries for which containerd does not use this node. */
-  bypassWarning(): Verdict | undefined
+  bypassWarning(): CheckResult | undefined
   /** The state of the files after the last update or check. */
   snapshot(): HostsSnapshot
 }
@@ -57,7 +57,7 @@ export interface HostsTomlSyncOptions {
 export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncOptions): HostsTomlSync {
   let wanted: WantedHosts | undefined
   let problem: string | undefined
-  let bypassWarning: Verdict | undefined
+  let bypassWarning: CheckResult | undefined
   let snapshot = unknownHosts
   let isDockerHost = false
   let usedRegistries: readonly string[] = []
@@ -109,7 +109,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   async function checkMirrorBypass(
     config: NodeConfig,
     registries: RegistriesPlan,
-  ): Promise<Verdict | undefined> {
+  ): Promise<CheckResult | undefined> {
     const missing = config.manageHosts === true ? undefined : await missingMirrorEntries(config, registries)
     const apart = missing === undefined ? await wildcardGaps(config, registries) : undefined
     return missing ?? (apart === undefined ? undefined : warning('HOSTS_INCOMPLETE', apart, mirrorBypassed))

@@ -29,12 +29,12 @@ export const checkLineSchema = object(
 /** The result of one check. */
 export interface CheckLine extends TypeOf<typeof checkLineSchema> {}
 
-export type Verdict = Omit<CheckLine, 'what'>
+export type CheckResult = Omit<CheckLine, 'what'>
 
-export const ok = (detail: string): Verdict => ({ verdict: 'ok', detail })
+export const ok = (detail: string): CheckResult => ({ verdict: 'ok', detail })
 
 /** Reports a problem. The verdict follows from its severity. */
-export function finding(code: ProblemCode, detail: string, cost?: Cost): Verdict {
+export function finding(code: ProblemCode, detail: string, cost?: Cost): CheckResult {
   const { severity, message, fix } = problem(code, detail)
   return {
     verdict: severity === 'error' ? 'wrong' : 'warning',
@@ -45,5 +45,5 @@ export function finding(code: ProblemCode, detail: string, cost?: Cost): Verdict
   }
 }
 
-export const warning: (code: CodeOf<'warning'>, detail: string, cost?: Cost) => Verdict = finding
-export const wrong: (code: CodeOf<'error'>, detail: string, cost?: Cost) => Verdict = finding
+export const warning: (code: CodeOf<'warning'>, detail: string, cost?: Cost) => CheckResult = finding
+export const wrong: (code: CodeOf<'error'>, detail: string, cost?: Cost) => CheckResult = finding

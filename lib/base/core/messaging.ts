@@ -76,7 +76,7 @@ export interface PeerRpc {
 }
 
 /** The validation result for a broadcast. `reject` is only for messages that no correct node sends. */
-export type BroadcastVerdict = 'accept' | 'ignore' | 'reject'
+export type BroadcastValidation = 'accept' | 'ignore' | 'reject'
 
 /** One gossipsub topic for each mirrored registry. */
 export interface BroadcastBus {
@@ -84,8 +84,8 @@ export interface BroadcastBus {
   leave(registry: string): void
   /** Resolves once the message is handed to the mesh. Having no subscribers is not an error. */
   publish(registry: string, message: Uint8Array): Promise<void>
-  /** Called for every message of a joined topic, before it is relayed; the verdict is applied to it. */
-  onMessage(listener: (registry: string, from: PeerId, message: Uint8Array) => BroadcastVerdict): void
+  /** Called for every message of a joined topic, before it is relayed; the validation is applied to it. */
+  onMessage(listener: (registry: string, from: PeerId, message: Uint8Array) => BroadcastValidation): void
 }
 
 /** A cluster certificate bound to a PeerId. Any node can forward and verify it. */

@@ -1,4 +1,4 @@
-import type { BroadcastVerdict } from '../../base/core/messaging.ts'
+import type { BroadcastValidation } from '../../base/core/messaging.ts'
 import { type PeerId, peerIdFromPublicKey } from '../../base/core/peer-id.ts'
 import type { CatalogContext, MirroredRegistry } from './context.ts'
 import type { CatalogPublisher } from './publisher.ts'
@@ -20,7 +20,7 @@ export type MessageOutcome =
   | 'own'
 
 /** `reject` penalizes the forwarding peer, so it is reserved for messages that a correct node would never forward. */
-const verdicts: Readonly<Partial<Record<MessageOutcome, BroadcastVerdict>>> = {
+const validations: Readonly<Partial<Record<MessageOutcome, BroadcastValidation>>> = {
   'too-large': 'reject',
   malformed: 'reject',
   'wrong-topic': 'reject',
@@ -44,19 +44,19 @@ export class CatalogReceiver {
     this.#syncSchedule = syncSchedule
   }
 
-  receive(registry: string, from: PeerId, message: Uint8Array): BroadcastVerdict {
+  receive(registry: string, from: PeerId, message: Uint8Array): BroadcastValidation {
     const outcome = this.#process(registry, from, message)
     this.#context.options.metrics.count('starling_catalog_messages_total', { outcome })
-    const verdict = verdicts[outcome] ?? 'accept'
-    if (verdict === 'accept') this.#context.pace.heard(this.#context.options.clock.monotonicMs())
-    if (verdict === 'reject' || outcome === 'wrong-set-hash' || outcome === 'conflict') {
+    const validation = validations[outcome] ?? 'accept'
+    if (validation === 'accept') this.#context.pace.heard(this.#context.options.clock.monotonicMs())
+    if (validation === 'reject' || outcome === 'wrong-set-hash' || outcome === 'conflict') {
       this.#context.warnings.warn(outcome, 'discarded an invalid catalog message', () => ({
         registry,
         from,
         outcome,
       }))
     }
-    return verdict
+    return validation
   }
 
   #process(registry: string, from: PeerId, message: Uint8Array): MessageOutcome {

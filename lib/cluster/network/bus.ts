@@ -9,7 +9,7 @@ import {
 } from '@chainsafe/libp2p-gossipsub'
 import type { PeerId as Libp2pPeerId } from '@libp2p/interface'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
-import type { BroadcastBus, BroadcastVerdict } from '../../base/core/messaging.ts'
+import type { BroadcastBus, BroadcastValidation } from '../../base/core/messaging.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { ThrottledLog } from '../../base/system/throttled-log.ts'
@@ -24,7 +24,7 @@ const messageIdSizeBytes = 20
 
 type BusListener = Parameters<BroadcastBus['onMessage']>[0]
 
-const results: Readonly<Record<BroadcastVerdict, TopicValidatorResult>> = {
+const results: Readonly<Record<BroadcastValidation, TopicValidatorResult>> = {
   accept: TopicValidatorResult.Accept,
   ignore: TopicValidatorResult.Ignore,
   reject: TopicValidatorResult.Reject,
@@ -136,15 +136,15 @@ export class Bus implements BroadcastBus {
 
   #validate(registry: string, from: Libp2pPeerId, message: Message): TopicValidatorResult {
     const peer = from.toString()
-    let verdict: BroadcastVerdict = 'ignore'
+    let validation: BroadcastValidation = 'ignore'
     try {
-      verdict = this.#listener?.(registry, peer as PeerId, message.data) ?? 'ignore'
+      validation = this.#listener?.(registry, peer as PeerId, message.data) ?? 'ignore'
     } catch (error) {
       this.#logger.error({ registry, peer, error: describeError(error) }, 'a broadcast listener failed')
     }
-    this.#metrics.count('starling_broadcast_received_total', { verdict })
-    if (verdict === 'reject') this.#rejected(peer, 'content')
-    return results[verdict]
+    this.#metrics.count('starling_broadcast_received_total', { verdict: validation })
+    if (validation === 'reject') this.#rejected(peer, 'content')
+    return results[validation]
   }
 
   #admit(topic: string, data: Uint8Array): Uint8Array {

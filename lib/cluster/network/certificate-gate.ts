@@ -23,7 +23,7 @@ import { GateError, RefusedByPeerError, unexpectedPeer } from './gate-error.ts'
 import type { TlsConnection } from './tls-gate.ts'
 
 const maxHelloSizeBytes = maxAttestationSizeBytes + ed25519SignatureSizeBytes + 64
-const maxVerdictSizeBytes = 128
+const maxReplySizeBytes = 128
 const maxReasonSizeBytes = 64
 const rejectionTimeoutMs = 500
 /** Length of the TLS channel binding (RFC 9266). */
@@ -49,7 +49,7 @@ export interface HandshakeState {
 
 /**
  * Gate 3 of the p2p port. Each side sends the attestation of its TLS certificate and signs the channel binding with its
- * identity key. The sides then exchange verdicts, so the dialer knows that it was accepted before it treats the
+ * identity key. The sides then exchange replies, so the dialer knows that it was accepted before it treats the
  * connection as open. Any further bytes remain in `stream`.
  * @returns the authenticated remote PeerId
  * @throws GateError
@@ -79,11 +79,11 @@ export async function passCertificateGate(
     }
     if (certificate !== undefined) await checkPeerId(certificate, peerId, options.certificates)
   } catch (error) {
-    await sendRejection(stream, encodeVerdict(error instanceof GateError ? error.reason : 'malformed'))
+    await sendRejection(stream, encodeReply(error instanceof GateError ? error.reason : 'malformed'))
     throw error
   }
-  stream.send(encodeVerdict())
-  readVerdict(await receive(stream, maxVerdictSizeBytes, signal))
+  stream.send(encodeReply())
+  readReply(await receive(stream, maxReplySizeBytes, signal))
   return peerId
 }
 
@@ -156,9 +156,9 @@ function rejectionError(bytes: Uint8Array, { credentials, clock }: CertificateGa
   )
 }
 
-async function sendRejection(stream: MessageStream, verdict: Uint8Array): Promise<void> {
+async function sendRejection(stream: MessageStream, reply: Uint8Array): Promise<void> {
   try {
-    stream.send(verdict)
+    stream.send(reply)
     await withDeadline(rejectionTimeoutMs, [], (signal) => stream.close({ signal }))
   } catch {
     // The connection is dropped in any case.
@@ -166,15 +166,15 @@ async function sendRejection(stream: MessageStream, verdict: Uint8Array): Promis
 }
 
 /** @param reason why the peer is rejected; omit it to accept the peer */
-function encodeVerdict(reason?: string): Uint8Array {
-  const verdict = new FieldWriter().bool(1, reason === undefined)
-  return encodeFrame((reason === undefined ? verdict : verdict.string(2, reason)).finishVersioned())
+function encodeReply(reason?: string): Uint8Array {
+  const reply = new FieldWriter().bool(1, reason === undefined)
+  return encodeFrame((reason === undefined ? reply : reply.string(2, reason)).finishVersioned())
 }
 
-function readVerdict(verdict: Uint8Array): void {
+function readReply(reply: Uint8Array): void {
   let admitted = false
   let reason = ''
-  decode(verdict, (field) => {
+  decode(reply, (field) => {
     if (field.number === 1) admitted = field.bool()
     if (field.number === 2) reason = field.string(maxReasonSizeBytes)
   })

@@ -10,9 +10,10 @@ import type { SupervisorCaller } from './api.ts'
  * @throws JoinRefusedError `revoked`
  */
 export function callerOf(socket: TLSSocket, clients: ClientCheck): SupervisorCaller | undefined {
-  const verdict = clients.check(socket)
-  if (verdict.ok) return { ...verdict.bearer, server: verdict.isServer, address: addressOf(socket) }
-  if (verdict.isRevoked) throw new JoinRefusedError('revoked', verdict.reason)
+  const authentication = clients.check(socket)
+  if (authentication.ok)
+    return { ...authentication.bearer, server: authentication.isServer, address: addressOf(socket) }
+  if (authentication.isRevoked) throw new JoinRefusedError('revoked', authentication.reason)
   return undefined
 }
 

@@ -10,7 +10,7 @@ import { type Bearer, bearerOf, isRevokedBearer } from './revocation-list.ts'
 
 const maxChainLength = 5
 
-export type ClientVerdict =
+export type ClientAuthentication =
   | {
       readonly ok: true
       readonly bearer: Bearer
@@ -33,7 +33,7 @@ export interface ClientTrust {
 
 interface Known {
   readonly generation: number
-  readonly verdict: ClientVerdict
+  readonly authentication: ClientAuthentication
   readonly fromMs: number
   readonly toMs: number
 }
@@ -63,17 +63,17 @@ export class ClientCheck {
     this.#now = now
   }
 
-  check(socket: TLSSocket): ClientVerdict {
+  check(socket: TLSSocket): ClientAuthentication {
     this.#follow()
     let known = this.#known.get(socket)
     if (known?.generation !== this.#generation) {
       known = this.#examine(socket)
       this.#known.set(socket, known)
     }
-    if (!known.verdict.ok) return known.verdict
+    if (!known.authentication.ok) return known.authentication
     const now = this.#now()
     return now >= known.fromMs && now <= known.toMs
-      ? known.verdict
+      ? known.authentication
       : { ok: false, reason: 'the client certificate is expired or not valid yet' }
   }
 
@@ -108,7 +108,7 @@ export class ClientCheck {
   #examine(socket: TLSSocket): Known {
     const refuse = (reason: string, isRevoked = false): Known => ({
       generation: this.#generation,
-      verdict: { ok: false, reason, isRevoked },
+      authentication: { ok: false, reason, isRevoked },
       fromMs: 0,
       toMs: 0,
     })
@@ -129,7 +129,7 @@ export class ClientCheck {
     }
     return {
       generation: this.#generation,
-      verdict:
+      authentication:
         signer === undefined
           ? { ok: true, bearer, isServer: isServerCertificate(certificate.raw) }
           : { ok: true, bearer, isServer: false, isLoopback: true },

@@ -64,8 +64,8 @@ export function createOpsServer(options: OpsServerOptions): OpsServer {
     refuse(socket) {
       // File permissions already restrict access to the Unix socket.
       if (!(socket instanceof TLSSocket)) return undefined
-      const verdict = clients?.check(socket)
-      return verdict?.ok ? undefined : (verdict?.reason ?? 'the client is not authenticated')
+      const authentication = clients?.check(socket)
+      return authentication?.ok ? undefined : (authentication?.reason ?? 'the client is not authenticated')
     },
     createServer: (given) => {
       handler = given

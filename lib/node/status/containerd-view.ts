@@ -3,9 +3,9 @@ import type { HostsTomlSync } from '../../adapters/hosts-toml/hosts-toml-sync.ts
 import type { SettingsWatcher } from '../../base/config/settings-watcher.ts'
 import {
   type CheckLine,
+  type CheckResult,
   type Cost,
   mirrorBypassed,
-  type Verdict,
   warning,
 } from '../../base/core/check-line.ts'
 import type { Credentials } from '../../base/core/credentials.ts'
@@ -54,7 +54,7 @@ export function containerdView({
 }
 
 /** @param reason why blobs cannot be read from files */
-export const slowContent = (reason: string): Verdict =>
+export const slowContent = (reason: string): CheckResult =>
   warning(
     'CONTENT_UNREADABLE',
     `${reason}; reads are slower and running downloads are not shared: mount that directory, or let the service read it (below /home: ProtectHome=read-only)`,

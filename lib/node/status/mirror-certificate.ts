@@ -1,6 +1,6 @@
 import { mirrorUrl } from '../../base/config/mirror-url.ts'
 import { advice } from '../../base/core/advice.ts'
-import { mirrorBypassed, type Verdict, wrong } from '../../base/core/check-line.ts'
+import { type CheckResult, mirrorBypassed, wrong } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
 import {
@@ -22,7 +22,7 @@ export function mirrorCertificateFault(
   config: NodeConfig,
   { serving, client, serverCaPem, clientCaPem }: CredentialSet,
   nowMs: number,
-): Verdict | undefined {
+): CheckResult | undefined {
   const { listen, plainListen } = config.registry
   const url = mirrorUrl(listen)
   const isPlain = plainListen !== undefined && config.manageHosts !== true

@@ -156,8 +156,8 @@ export function whereView(query: string, sources: ViewSources | undefined): Wher
   if (isDigest(query) || /^[a-z0-9]+:[0-9a-f]{32,}$/i.test(query)) {
     const digest = parseDigest(query)
     const holders = sources.catalog.registries().flatMap((registry) => holdersOf(registry, digest, sources))
-    const verdict = verdictOf(holders, digest, sources.catalog.registries(), sources)
-    return { query, digest, ...verdict, holders, whole: null, disputed: [] }
+    const conclusion = conclusionOf(holders, digest, sources.catalog.registries(), sources)
+    return { query, digest, ...conclusion, holders, whole: null, disputed: [] }
   }
   return whereReference(query, parseReference(query), sources)
 }
@@ -214,13 +214,13 @@ function whereLatest(query: string, { registry, repository }: Reference, sources
   return { ...where, verdict: `${resolved}; unless the tag has moved: ${where.verdict}` }
 }
 
-interface Verdict {
+interface WhereConclusion {
   readonly code: WhereCode
   readonly verdict: string
 }
 
-/** Returns a verdict if the node expects peers but has not synchronized its catalog with one yet. */
-function waitsForCatalog(registries: readonly string[], sources: ViewSources): Verdict | undefined {
+/** Returns a conclusion if the node expects peers but has not synchronized its catalog with one yet. */
+function waitsForCatalog(registries: readonly string[], sources: ViewSources): WhereConclusion | undefined {
   const { catalog, membership, expectsOthers = false } = sources
   if (registries.length > 0 && registries.some((registry) => catalog.hasCompared(registry))) return undefined
   if (!expectsOthers && !membership.members().some(({ self, state }) => !self && isReachable(state)))
@@ -232,18 +232,25 @@ function waitsForCatalog(registries: readonly string[], sources: ViewSources): V
 
 function unresolved(
   query: string,
-  verdict: Verdict,
+  conclusion: WhereConclusion,
   disputed: WhereView['disputed'] = [],
   digest: Digest | null = null,
 ): WhereView {
-  return { query, digest, ...verdict, holders: [], whole: null, disputed }
+  return { query, digest, ...conclusion, holders: [], whole: null, disputed }
 }
 
 function whereDigest(query: string, registry: string, digest: Digest, sources: ViewSources): WhereView {
   const holders = holdersOf(registry, digest, sources)
   const complete = sources.catalog.completeHolders(registry, digest)
   const whole = complete === undefined ? null : namesOf(complete, sources.membership)
-  return { query, digest, ...verdictOf(holders, digest, [registry], sources), holders, whole, disputed: [] }
+  return {
+    query,
+    digest,
+    ...conclusionOf(holders, digest, [registry], sources),
+    holders,
+    whole,
+    disputed: [],
+  }
 }
 
 function holdersOf(registry: string, digest: Digest, sources: ViewSources): WhereView['holders'][number][] {
@@ -267,12 +274,12 @@ function holdersOf(registry: string, digest: Digest, sources: ViewSources): Wher
     .sort((a, b) => Number(b.self) - Number(a.self) || compare(a.name, b.name))
 }
 
-function verdictOf(
+function conclusionOf(
   holders: WhereView['holders'],
   digest: string,
   registries: readonly string[],
   sources: ViewSources,
-): Verdict {
+): WhereConclusion {
   const { quarantine } = sources
   const live = holders.filter((holder) => !holder.self && isReachable(holder.state as Member['state']))
   const others = live.filter(({ peerId }) => quarantine?.has(peerId as PeerId) !== true)

@@ -1,4 +1,4 @@
-// Implements `starling check`. The `*-facts` modules probe the machine and its peers, and `verdicts.ts` turns the
+// Implements `starling check`. The `*-facts` modules probe the machine and its peers, and `check-results.ts` turns the
 // results into advice.
 
 import { setTimeout as delay } from 'node:timers/promises'
@@ -18,7 +18,7 @@ import { mirrorUrl } from '../../base/config/mirror-url.ts'
 import { rancherFiles, rancherLines } from '../../base/config/rancher-registries.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { advice } from '../../base/core/advice.ts'
-import { type CheckLine, finding, ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
+import { type CheckLine, type CheckResult, finding, ok, warning, wrong } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
 import { describeError } from '../../base/core/errors.ts'
@@ -33,6 +33,17 @@ import { readKubeletFiles } from '../../cluster/trust/kubelet-files.ts'
 import { diskProblems, diskSpaceOf } from '../../images/copies/disk-watch.ts'
 import { mirrorCertificateFault } from '../../node/status/mirror-certificate.ts'
 import { certificatesOf } from '../../node/status/node-status.ts'
+import {
+  bootstrapResult,
+  certificatesResult,
+  challengeResult,
+  clockResult,
+  contentResult,
+  peersResult,
+  portResult,
+  serversResult,
+  udpResult,
+} from './check-results.ts'
 import { contentFacts } from './content-facts.ts'
 import { embeddedMirrorLines } from './embedded-check.ts'
 import { exclusionLines } from './exclusion-check.ts'
@@ -50,17 +61,6 @@ import { privateLines } from './private-check.ts'
 import { openRegistryClient } from './registry-client.ts'
 import { isAbsent, serverFacts, serverPortFacts } from './server-facts.ts'
 import { tagLines } from './tags-check.ts'
-import {
-  bootstrapVerdict,
-  certificatesVerdict,
-  challengeVerdict,
-  clockVerdict,
-  contentVerdict,
-  peersVerdict,
-  portVerdict,
-  serversVerdict,
-  udpVerdict,
-} from './verdicts.ts'
 
 export interface CheckOptions {
   /** Path of containerd's configuration. By default, the usual locations are searched. */
@@ -84,7 +84,7 @@ const failureCodes: Readonly<Record<string, CodeOf<'error'>>> = {
 /** Checks everything that a node needs to share images, without changing anything. Each probe times out after 3 s. */
 export async function checkNode(config: NodeConfig, options: CheckOptions): Promise<CheckLine[]> {
   const lines: CheckLine[] = []
-  const look = async (what: string, act: () => Promise<Verdict | readonly CheckLine[]>) => {
+  const look = async (what: string, act: () => Promise<CheckResult | readonly CheckLine[]>) => {
     const found = await act().catch((error: unknown) =>
       wrong(failureCodes[what] ?? 'CHECK_FAILED', describeError(error)),
     )
@@ -103,7 +103,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
       await readKubeletFiles(config.trustKubelet, config.node.name, options.nowMs)
     credentials = await loadCredentials(config.trust, config.node.name, options.nowMs)
     const rejected = mirrorCertificateFault(config, credentials, options.nowMs)
-    return rejected ?? certificatesVerdict(certificatesOf(credentials), options.nowMs)
+    return rejected ?? certificatesResult(certificatesOf(credentials), options.nowMs)
   })
   let node: NodeAnswers | undefined
   await look('node', async () => {
@@ -115,13 +115,13 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
   const { containerd, store: seen } = (options.containerdConfig === undefined && node?.status) || {}
   await look('servers', async () => {
     const servers = await serverFacts(config)
-    return servers === undefined ? [] : serversVerdict(servers)
+    return servers === undefined ? [] : serversResult(servers)
   })
   let contentPath: string | undefined
   await look('content', async () => {
     const [place, problem] = await contentFacts(config.store)
     contentPath = place
-    return contentVerdict(config.store.type, place, containerd === undefined ? problem : seen?.contentProblem)
+    return contentResult(config.store.type, place, containerd === undefined ? problem : seen?.contentProblem)
   })
   await look('disk', () => diskCheck(config.dataDir, contentPath))
   const registries = await readSharedRegistries(config).catch((error: unknown) => {
@@ -181,11 +181,11 @@ async function nodeLines(
 ): Promise<CheckLine[]> {
   const node = typeof asked === 'string' ? undefined : asked
   const facts = [...(await portFacts(config, node)), ...(await serverPortFacts(config, node))]
-  const ports = facts.map((port) => ({ what: 'port', ...portVerdict(port) }))
+  const ports = facts.map((port) => ({ what: 'port', ...portResult(port) }))
   if (node === undefined) {
     // A node that joins a server gets its bootstrap peers from that server.
     const joinsThroughServer = config.bootstrap.length === 0 && isJoinedConfig(config)
-    const others = joinsThroughServer ? undefined : bootstrapVerdict(await bootstrapFacts(config))
+    const others = joinsThroughServer ? undefined : bootstrapResult(await bootstrapFacts(config))
     return [
       { what: 'node', ...warning('NODE_NOT_RUNNING', String(asked)) },
       ...ports,
@@ -211,25 +211,25 @@ async function nodeLines(
     })),
     ...(peers.length === 0 && contacts.length > 0
       ? []
-      : [{ what: 'other nodes over TCP', ...peersVerdict(peers, config.bootstrap.length > 0) }]),
-    { what: 'other nodes over UDP', ...(await currentUdpVerdict(config, node, ops)) },
-    { what: 'clock', ...clockVerdict(peers) },
+      : [{ what: 'other nodes over TCP', ...peersResult(peers, config.bootstrap.length > 0) }]),
+    { what: 'other nodes over UDP', ...(await currentUdpResult(config, node, ops)) },
+    { what: 'clock', ...clockResult(peers) },
   ]
 }
 
 /** The node's counters cover its entire uptime and may show a past fault, so a new sample must confirm any problem. */
-async function currentUdpVerdict(
+async function currentUdpResult(
   config: NodeConfig,
   node: NodeAnswers,
   ops: NodeQuestions,
-): Promise<Verdict> {
+): Promise<CheckResult> {
   const overall = udpFacts(config, node)
-  const verdict = udpVerdict(overall)
-  if (!overall.available || (verdict.verdict === 'ok' && overall.tcpOnly === 0)) return verdict
+  const result = udpResult(overall)
+  if (!overall.available || (result.verdict === 'ok' && overall.tcpOnly === 0)) return result
   await delay(udpSampleMs)
-  const recent = udpVerdict(udpFacts(config, { ...node, metrics: await ops.metrics() }, node.metrics))
+  const recent = udpResult(udpFacts(config, { ...node, metrics: await ops.metrics() }, node.metrics))
   // Nodes with different keys stop sending datagrams for a while, which looks like a firewall.
-  return recent.code === 'UDP_BLOCKED' && verdict.code === 'PEER_PSK_MISMATCH' ? verdict : recent
+  return recent.code === 'UDP_BLOCKED' && result.code === 'PEER_PSK_MISMATCH' ? result : recent
 }
 
 /** Returns lines only for disks that are nearly full. */
@@ -259,10 +259,10 @@ async function hostsLines(config: NodeConfig, registries: RegistriesPlan): Promi
   const isOutdated = result.changes.length > 0 || result.refused.length > 0
   const refused = isOutdated ? await refusedPulls(config.certsDir, registries) : undefined
   // The notes already cover files that Starling does not manage.
-  const verdict =
-    refused === undefined || refused.isForeign ? hostsVerdict(result) : wrong('HOSTS_BROKEN', refused.reason)
+  const files =
+    refused === undefined || refused.isForeign ? hostsResult(result) : wrong('HOSTS_BROKEN', refused.reason)
   return [
-    { what: 'hosts.toml', ...verdict },
+    { what: 'hosts.toml', ...files },
     ...notes.map(({ verdict, error }) => ({
       what: error.position?.file === registries.file ? 'registries.yaml' : 'hosts.toml',
       ...finding(verdict === 'wrong' ? 'HOSTS_BROKEN' : 'CONFIG_INEFFECTIVE', error.format()),
@@ -275,7 +275,7 @@ async function hasOwnHosts(certsDir: string): Promise<boolean> {
   return found.some(({ hosts }) => isGenerated(hosts))
 }
 
-function hostsVerdict({ changes, refused, certsDir }: ConfigureResult): Verdict {
+function hostsResult({ changes, refused, certsDir }: ConfigureResult): CheckResult {
   const [first] = refused
   if (first !== undefined) return wrong('HOSTS_BROKEN', `${first.folder}: ${first.reason}; ${first.hint}`)
   if (changes.length === 0) return ok(`${certsDir} is up to date`)
@@ -308,7 +308,7 @@ async function passwordLines(config: NodeConfig, registries: RegistriesPlan): Pr
   for (const [host] of hosts.slice(0, maxAskedRegistries)) {
     const reached = host === 'docker.io' ? 'registry-1.docker.io' : host
     const target = used.flat().find((candidate) => URL.parse(candidate?.url ?? '')?.host === reached)
-    lines.push({ what: 'password', ...challengeVerdict(host, target && (await client.challengeOf(target))) })
+    lines.push({ what: 'password', ...challengeResult(host, target && (await client.challengeOf(target))) })
   }
   return lines
 }

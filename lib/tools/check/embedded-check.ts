@@ -51,11 +51,11 @@ export async function embeddedMirrorLines(
   const more = details.splice(maxLines).length
   if (more > 0) details.push(`${more} more images may need it; see ${advice.command('images --output json')}`)
   if (!isComplete) details.push(`only ${all.length} images could be checked; see ${advice.command('images')}`)
-  const verdicts = details.map((detail) => warning('EMBEDDED_MIRROR_NEEDED', detail))
+  const results = details.map((detail) => warning('EMBEDDED_MIRROR_NEEDED', detail))
   return [
     warning('EMBEDDED_MIRROR_ON', exposure),
-    ...(verdicts.length > 0 ? verdicts : [ok('no shared image depends on it')]),
-  ].map((verdict) => ({ what: 'embedded mirror', ...verdict }))
+    ...(results.length > 0 ? results : [ok('no shared image depends on it')]),
+  ].map((result) => ({ what: 'embedded mirror', ...result }))
 }
 
 /** Describes the registries that would no longer be shared or blocked. */

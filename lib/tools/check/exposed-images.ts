@@ -1,7 +1,7 @@
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
-import { type Verdict, warning } from '../../base/core/check-line.ts'
+import { type CheckResult, warning } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
@@ -23,11 +23,11 @@ const maxExamples = 4
  * Warns if the cluster holds images that their registry serves only with credentials, and that `private` does not cover. It requests
  * one manifest per repository anonymously.
  */
-export async function exposedImagesVerdict(
+export async function exposedImagesResult(
   config: NodeConfig,
   plan: RegistriesPlan,
   ops: Pick<NodeQuestions, 'listImages'>,
-): Promise<Verdict | undefined> {
+): Promise<CheckResult | undefined> {
   const { access } = resolveConfig(config)
   if (access.mode !== 'list') return undefined
   // These images are open only because the list omits them.

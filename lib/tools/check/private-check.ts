@@ -6,7 +6,7 @@ import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
-import { type CheckLine, ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
+import { type CheckLine, type CheckResult, ok, warning, wrong } from '../../base/core/check-line.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView, StatusView } from '../../base/core/ops-view.ts'
@@ -14,7 +14,7 @@ import { privateProblemCodes } from '../../base/core/private-problem.ts'
 import { hasOutageException, resolveConfig } from '../../base/core/resolved-config.ts'
 import { withoutPassword } from '../../base/core/secret-text.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
-import { exposedImagesVerdict } from './exposed-images.ts'
+import { exposedImagesResult } from './exposed-images.ts'
 import type { NodeQuestions } from './node-facts.ts'
 import { openRegistryClient } from './registry-client.ts'
 
@@ -37,12 +37,12 @@ export async function privateLines(
   const inUse =
     status?.registries.map(({ registry }) => registry).filter((name) => name !== 'starling.invalid') ?? []
   const names = new Set(isAuto ? [...registries.mirrors.names, ...inUse] : access.listed)
-  const verdicts: Verdict[] = []
+  const results: CheckResult[] = []
   using client = openRegistryClient(config, registries)
   await forEachBounded(names, concurrency, async (name) => {
     const [registry = ''] = name.split('/')
     if (!isMirrored(registries.mirrors, registry)) {
-      verdicts.push(
+      results.push(
         warning(
           'PRIVATE_ENTRY_UNMATCHED',
           `${name} is not mirrored: correct it, or add ${registry} to ${registries.file}`,
@@ -52,45 +52,45 @@ export async function privateLines(
     }
     const hosts = await client.hostsOf(registry)
     if (imageAccess(access, { registry, repository: name.slice(registry.length + 1) }).isOpen)
-      return void verdicts.push(ok(`any pod can pull images of ${name}: it matches public.repositories`))
+      return void results.push(ok(`any pod can pull images of ${name}: it matches public.repositories`))
     if (hosts?.some(({ hasCredentials }) => hasCredentials) && !hasOutageException(access))
-      verdicts.push(nodeCredentialsVerdict(name))
+      results.push(nodeCredentialsResult(name))
     if (hosts === undefined) {
       const detail = `cannot test whether ${registry} authorizes pulls of ${name}: ${config.certsDir} has no readable hosts.toml for it; ${advice.configure()}, or list containerd's hosts as endpoint under ${advice.key('mirrors')}`
-      if (!isAuto) verdicts.push(warning('REGISTRY_HOSTS_UNKNOWN', detail))
-    } else if (hosts.length === 0) verdicts.push(noUpstreamVerdict(name, isAuto))
+      if (!isAuto) results.push(warning('REGISTRY_HOSTS_UNKNOWN', detail))
+    } else if (hosts.length === 0) results.push(noUpstreamResult(name, isAuto))
     else
-      verdicts.push(
-        await (isAuto ? autoVerdict(registry, client, ops) : entryVerdict(name, registry, client, ops)),
+      results.push(
+        await (isAuto ? autoResult(registry, client, ops) : entryResult(name, registry, client, ops)),
       )
   })
   // A failed probe already has the cause and the fix that the node reports.
-  const hasFailedProbe = verdicts.some(({ code }) => code === 'PRIVATE_UNVERIFIED')
+  const hasFailedProbe = results.some(({ code }) => code === 'PRIVATE_UNVERIFIED')
   for (const { reason, detail } of status?.privateProblems ?? [])
     if (reason !== 'unverified-registry' || !hasFailedProbe)
-      verdicts.push(warning(privateProblemCodes[reason], detail))
+      results.push(warning(privateProblemCodes[reason], detail))
   const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
-  if (isAuto && unknownHosts !== undefined) verdicts.push(warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts))
-  const exposed = await exposedImagesVerdict(config, registries, ops)
-  if (exposed !== undefined) verdicts.push(exposed)
+  if (isAuto && unknownHosts !== undefined) results.push(warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts))
+  const exposed = await exposedImagesResult(config, registries, ops)
+  if (exposed !== undefined) results.push(exposed)
   if (isAuto && names.size === 0)
-    verdicts.push(
+    results.push(
       warning(
         'PRIVATE_UNVERIFIED',
         'private is set, but no registry is in use yet; check again after the first pull',
       ),
     )
   if (names.size > 0 && config.registry.plainListen !== undefined)
-    verdicts.push(
+    results.push(
       warning(
         'PRIVATE_NOT_SERVED',
         'registry.plainListen serves no private images, so its clients download them from the registry',
       ),
     )
   const proxy = status === undefined ? ignoredProxyProblem(process.env, process.versions.node) : undefined
-  if (proxy !== undefined) verdicts.push(warning('PROXY_IGNORED', proxy))
-  verdicts.sort((a, b) => (a.detail < b.detail ? -1 : 1))
-  return [...verdicts.map((verdict) => ({ what, ...verdict })), ...redirectLines(config)]
+  if (proxy !== undefined) results.push(warning('PROXY_IGNORED', proxy))
+  results.sort((a, b) => (a.detail < b.detail ? -1 : 1))
+  return [...results.map((result) => ({ what, ...result })), ...redirectLines(config)]
 }
 
 function redirectLines({ transfer }: NodeConfig): CheckLine[] {
@@ -99,14 +99,14 @@ function redirectLines({ transfer }: NodeConfig): CheckLine[] {
   return [{ what: 'transfer.mode', ...warning('CREDENTIALS_AT_RISK', detail) }]
 }
 
-function nodeCredentialsVerdict(name: string): Verdict {
+function nodeCredentialsResult(name: string): CheckResult {
   return warning(
     'PRIVATE_NODE_CREDENTIALS',
     `containerd sends this node's credentials with every pod's pull of ${name}, but peers serve none of its private images in an outage; if those credentials cover all of them, ${advice.publish(name)}, which makes them public`,
   )
 }
 
-function noUpstreamVerdict(name: string, isAuto: boolean): Verdict {
+function noUpstreamResult(name: string, isAuto: boolean): CheckResult {
   return isAuto
     ? warning(
         'PRIVATE_EXPOSED',
@@ -118,11 +118,11 @@ function noUpstreamVerdict(name: string, isAuto: boolean): Verdict {
       )
 }
 
-async function autoVerdict(
+async function autoResult(
   registry: string,
   client: RegistryClient,
   ops: Pick<NodeQuestions, 'listImages'>,
-): Promise<Verdict> {
+): Promise<CheckResult> {
   const { bypass, failure } = await probe(registry, client, undefined)
   if (bypass !== undefined && (await mayProtectImages(registry, client, ops)))
     return warning('PRIVATE_EXPOSED', bypassDetail(registry, bypass))
@@ -157,12 +157,12 @@ function isRegistryItself(registry: string, url: string): boolean {
   return URL.parse(url)?.host === URL.parse(registryUrl(registry))?.host
 }
 
-async function entryVerdict(
+async function entryResult(
   name: string,
   registry: string,
   client: RegistryClient,
   ops: Pick<NodeQuestions, 'listImages'>,
-): Promise<Verdict> {
+): Promise<CheckResult> {
   const { items } = await ops.listImages({ search: name, limit: maxImages }).catch(() => ({ items: [] }))
   const image = items.find((item) => `${item.registry}/${item.repository}/`.startsWith(`${name}/`))
   const { bypass, failure, isOpen } = await probe(registry, client, image)

@@ -7,9 +7,9 @@ import { forEachBounded } from '../../base/core/bounded.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { systemErrorCode } from '../../base/core/errors.ts'
 import { serverFolder } from '../../cluster/supervisor/cluster-store.ts'
+import type { PortFacts, ReachFacts } from './check-results.ts'
 import type { NodeAnswers } from './node-facts.ts'
 import { bindError, connectProblem } from './probes.ts'
-import type { PortFacts, ReachFacts } from './verdicts.ts'
 
 const maxServers = 16
 const concurrency = 8

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { ConfigText } from '../../../lib/adapters/containerd-config/containerd-config.ts'
 import { k0sFile, talosFile } from '../../../lib/adapters/containerd-config/containerd-files.ts'
 import { containerdEdits } from '../../../lib/adapters/containerd-config/containerd-fix.ts'
-import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-verdicts.ts'
+import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-results.ts'
 import {
   type ContainerdVersion,
   type Table,

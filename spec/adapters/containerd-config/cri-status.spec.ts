@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-verdicts.ts'
+import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-results.ts'
 import { settingsFile } from '../../../lib/adapters/containerd-config/cri-status.ts'
 import { codedLine } from '../../support/problems.ts'
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import {
   type ContainerdFacts,
   containerdLines,
-} from '../../../lib/adapters/containerd-config/containerd-verdicts.ts'
+} from '../../../lib/adapters/containerd-config/containerd-results.ts'
 
 const k3sDir = '/var/lib/rancher/k3s/agent/etc/containerd'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ContainerdVersion } from '../../../lib/adapters/containerd-config/cri-settings.ts'
-import { registryVerdict } from '../../../lib/adapters/containerd-config/registry-advice.ts'
+import { registryResult } from '../../../lib/adapters/containerd-config/registry-advice.ts'
 import { tomlTable } from '../../../lib/adapters/containerd-config/toml-edit.ts'
 import { codedLine } from '../../support/problems.ts'
 
@@ -130,7 +130,7 @@ describe('config_path of containerd:', () => {
   for (const [title, text, version, expected, lines] of rows) {
     it(title, () => {
       const files = text === undefined ? [] : [{ path, content: tomlTable(text) }]
-      const found = registryVerdict(files, version, certsDir, 'machine')
+      const found = registryResult(files, version, certsDir, 'machine')
       assert.match(codedLine(found), expected)
       assert.doesNotMatch(found.detail, /\n/)
       assert.deepEqual(found.lines, lines)
@@ -140,7 +140,7 @@ describe('config_path of containerd:', () => {
   it('a drop-in of a higher version than the file that imports it, for 2.3', () => {
     const main = { path, content: tomlTable('version = 2\n') }
     const dropIn = { path: '/conf.d/99-nvidia.toml', content: tomlTable('version = 4\n') }
-    const found = registryVerdict([main, dropIn], [2, 3], certsDir, 'machine')
+    const found = registryResult([main, dropIn], [2, 3], certsDir, 'machine')
     assert.match(
       codedLine(found),
       /^CONTAINERD_CONFIG_INVALID containerd 2\.3 .*99-nvidia\.toml has version 4, .*version 2/,

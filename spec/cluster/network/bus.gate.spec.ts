@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { type TestContext, test } from 'node:test'
-import type { BroadcastVerdict } from '../../../lib/base/core/messaging.ts'
+import type { BroadcastValidation } from '../../../lib/base/core/messaging.ts'
 import { maxBroadcastSizeBytes, topicOf } from '../../../lib/cluster/network/bus.ts'
 import { eventually } from '../../support/eventually.ts'
 import { makeTestAuthority, makeTestCredentials } from '../../support/test-trust.ts'
@@ -13,7 +13,7 @@ const registry = 'registry.example.com:5000'
 
 interface Listener extends TestHost {
   readonly heard: { registry: string; from: string; text: string }[]
-  verdict: BroadcastVerdict
+  verdict: BroadcastValidation
 }
 
 async function startListener(

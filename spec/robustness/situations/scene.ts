@@ -12,9 +12,9 @@ import {
 } from '../../support/realistic-image.ts'
 import { watchLayer } from '../layer-progress.ts'
 import { headStartMs, type Pull, removeImage, startPull, waitAnnounced } from '../pull.ts'
+import type { Comparison, PullResult } from '../pull-limits.ts'
 import type { Machine, MirrorNode, Testbed, TestbedOptions } from '../testbed.ts'
 import { takeTimeline } from '../timeline.ts'
-import type { Comparison, PullResult } from '../verdict.ts'
 
 /** A scripted fault on a network of its own. Unlike the soak's rounds, it makes no random choices. */
 export interface Situation {

@@ -1,6 +1,7 @@
 /** Seeded rollouts on random networks, and the limits that each must meet. */
+
+import { type LimitCheck, missOf } from '../limit-check.ts'
 import { seededRng } from '../random.ts'
-import { missOf, type Verdict } from '../verdict.ts'
 import { Cluster, type Outcome } from './cluster.ts'
 import { type Fault, faults } from './machine.ts'
 import { image, type Layer, mbit, type Network, network } from './network.ts'
@@ -167,7 +168,7 @@ export async function lateness(one: Case, { layers, victim, seconds }: Round): P
 export const maxTrialCopies = 0.1
 
 /** Compares each round of a healthy case with the same round without trials. */
-export async function trialVerdicts(one: Case, rounds: readonly Round[]): Promise<Verdict[]> {
+export async function trialVerdicts(one: Case, rounds: readonly Round[]): Promise<LimitCheck[]> {
   const compareWith = (copiesOf: (index: number) => number) =>
     rounds.map(({ errors, registryCopies }, index) => ({
       errors,
@@ -219,7 +220,7 @@ export function limitsOf(one: Case, { victim }: Pick<Round, 'victim'>) {
 }
 
 /** Compares a round with `limitsOf`. */
-export function roundVerdict(one: Case, round: Round): Verdict {
+export function roundVerdict(one: Case, round: Round): LimitCheck {
   const limits = limitsOf(one, round)
   const misses = [
     ...missOf('seconds', round.seconds, limits.seconds),

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-verdicts.ts'
+import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-results.ts'
 import type { RegistryFile } from '../../../lib/adapters/hosts-toml/registry-blocks.ts'
 import { adviseFor } from '../../../lib/base/core/advice.ts'
 import { mirrorBypassed, warning, wrong } from '../../../lib/base/core/check-line.ts'

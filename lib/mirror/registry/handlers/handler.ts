@@ -4,7 +4,7 @@ import { describeError } from '../../../base/core/errors.ts'
 import type { ContentRequest, RequestReport } from '../../../base/core/lookup.ts'
 import { mirrorOnlyHeader } from '../../../base/core/mirror-header.ts'
 import type { Logger } from '../../../base/core/ports.ts'
-import type { ClientVerdict } from '../../../cluster/trust/client-check.ts'
+import type { ClientAuthentication } from '../../../cluster/trust/client-check.ts'
 import { ClientResponse } from '../http/client-response.ts'
 import { askAgain, type OciFailure } from '../http/oci-error.ts'
 import {
@@ -39,7 +39,7 @@ interface ActiveRequest {
 interface ReceivedRequest {
   readonly request: IncomingMessage
   readonly response: ServerResponse
-  readonly client: ClientVerdict
+  readonly client: ClientAuthentication
   readonly startedMs: number
   readonly out: ClientResponse
   readonly exchange: Exchange | undefined
@@ -79,7 +79,11 @@ export class RegistryHandler {
   }
 
   /** Never rejects. */
-  async handle(request: IncomingMessage, response: ServerResponse, client: ClientVerdict): Promise<void> {
+  async handle(
+    request: IncomingMessage,
+    response: ServerResponse,
+    client: ClientAuthentication,
+  ): Promise<void> {
     const startedMs = this.#services.now()
     const out = new ClientResponse(response, this.#services.limits.clientTimeoutMs, (event) =>
       this.#services.metrics.count('starling_parked_slots_total', { direction: 'upload', event }),
@@ -149,7 +153,7 @@ export class RegistryHandler {
   }
 
   /** Reserves an upload slot for a peer's blob request. Returns false after responding that none is free. */
-  #takeUploadSlot(exchange: Exchange, client: ClientVerdict): boolean {
+  #takeUploadSlot(exchange: Exchange, client: ClientAuthentication): boolean {
     const { out, headers, request } = exchange
     if (!request.fromPeer || request.head || request.route.kind !== 'blob') return true
     const name = client.ok ? (client.bearer.name ?? '') : ''
@@ -165,7 +169,7 @@ export class RegistryHandler {
   }
 
   /** Lets a peer tell a busy or rate-limited holder from one with a bad link. */
-  #declareUploadLoad({ request }: Exchange, response: ServerResponse, client: ClientVerdict): void {
+  #declareUploadLoad({ request }: Exchange, response: ServerResponse, client: ClientAuthentication): void {
     if (!client.ok || !request.fromPeer || request.route.kind !== 'blob') return
     const { uploads, limits } = this.#services
     const load = uploads.loadWith(client.bearer.name ?? '')

@@ -3,7 +3,7 @@ import type { Digest } from '../../../base/core/digest.ts'
 import type { Candidate } from '../../../base/core/lookup.ts'
 import { formatEndpoint } from '../../../base/core/peer.ts'
 import { askPeersForSize } from '../transfer/peer-head.ts'
-import { chooseRedirect, type RedirectVerdict } from '../transfer/plan/redirect.ts'
+import { chooseRedirect, type RedirectChoice } from '../transfer/plan/redirect.ts'
 import type { TransferDeps } from '../transfer/transfer-job.ts'
 import type { Exchange } from './exchange.ts'
 import type { Needs } from './services.ts'
@@ -26,23 +26,23 @@ export async function fromRedirect(
   if (found.guarded === true) return false
   const path = peerPath('blobs', name, found)
   let candidates = found.candidates.filter(({ isReserve }) => isReserve !== true)
-  let verdict = judge(exchange, services, found.digest, candidates)
+  let choice = judge(exchange, services, found.digest, candidates)
   const [first] = candidates
-  if ('proxied' in verdict && verdict.proxied === 'holders' && first !== undefined) {
+  if ('proxied' in choice && choice.proxied === 'holders' && first !== undefined) {
     const { digest } = found
     const { signal } = exchange.out
     const { sizeBytes } = await askPeersForSize({ digest, path, candidates: [first], signal }, services)
     if (sizeBytes !== undefined) {
       candidates = [{ ...first, lastSeenAgoMs: 0 }]
-      verdict = judge(exchange, services, digest, candidates)
+      choice = judge(exchange, services, digest, candidates)
     }
   }
-  const peer = 'holder' in verdict ? candidates[verdict.holder]?.peer : undefined
+  const peer = 'holder' in choice ? candidates[choice.holder]?.peer : undefined
   services.metrics.count('starling_redirects_total', {
-    outcome: 'proxied' in verdict ? verdict.proxied : 'sent',
+    outcome: 'proxied' in choice ? choice.proxied : 'sent',
   })
-  if (peer === undefined || 'proxied' in verdict) return false
-  const host = formatEndpoint({ host: verdict.address, port: peer.registryPort })
+  if (peer === undefined || 'proxied' in choice) return false
+  const host = formatEndpoint({ host: choice.address, port: peer.registryPort })
   exchange.peers = [peer.name]
   const text = `sent to ${peer.name} (1 of ${found.holders} ${found.holders === 1 ? 'holder' : 'holders'})`
   exchange.reason = { code: 'redirected', text }
@@ -55,7 +55,7 @@ function judge(
   services: RedirectDeps,
   digest: Digest,
   candidates: readonly Candidate[],
-): RedirectVerdict {
+): RedirectChoice {
   return chooseRedirect({
     mode: services.limits.transfer.mode,
     userAgent: exchange.headers['user-agent'],

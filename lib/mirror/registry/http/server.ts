@@ -10,7 +10,7 @@ import { ConnectionGuard } from '../../../base/system/connection-guard.ts'
 import { createServer as createPlainServer } from '../../../base/system/http.ts'
 import { cipherOptions } from '../../../base/system/tls-ciphers.ts'
 import { ecdhCurve } from '../../../base/system/tls-groups.ts'
-import { ClientCheck, type ClientVerdict } from '../../../cluster/trust/client-check.ts'
+import { type ClientAuthentication, ClientCheck } from '../../../cluster/trust/client-check.ts'
 import type { RegistryCredentials, RegistryLimits } from '../limits.ts'
 import { bindAddress } from './bind-address.ts'
 import { closeGracefully } from './close-gracefully.ts'
@@ -21,7 +21,7 @@ import { errorBody } from './oci-error.ts'
 export type RequestListener = (
   request: IncomingMessage,
   response: ServerResponse,
-  client: ClientVerdict,
+  client: ClientAuthentication,
 ) => Promise<void>
 
 export interface RegistryServerOptions {
@@ -59,7 +59,7 @@ const httpOptions = {
 } as const
 
 /** The identity of unauthenticated clients on the plain loopback port. */
-const localClient: ClientVerdict = {
+const localClient: ClientAuthentication = {
   ok: true,
   bearer: { name: 'localhost', notBeforeMs: 0 },
   isServer: false,

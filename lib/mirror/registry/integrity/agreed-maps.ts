@@ -118,11 +118,11 @@ export class AgreedMaps {
 
   #count(digest: Digest, path: string, claims: ReturnType<typeof toClaims>): MapAgreement {
     const maps = new Map(claims.map(({ key, map }) => [key, map]))
-    const verdict = voteOnMaps(claims)
-    if (verdict.type !== 'too-few' && maps.size > 1) this.#deps.disputes.settle(digest, path, claims)
-    if (verdict.type !== 'agreed') return verdict
-    const { voters } = verdict
-    const agreed = { type: 'agreed', map: maps.get(verdict.key) as ChunkMap, voters } as const
+    const vote = voteOnMaps(claims)
+    if (vote.type !== 'too-few' && maps.size > 1) this.#deps.disputes.settle(digest, path, claims)
+    if (vote.type !== 'agreed') return vote
+    const { voters } = vote
+    const agreed = { type: 'agreed', map: maps.get(vote.key) as ChunkMap, voters } as const
     if (maps.size === 1) this.#kept.set(digest, agreed)
     return agreed
   }

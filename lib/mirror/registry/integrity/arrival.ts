@@ -65,7 +65,7 @@ export class Arrivals {
     })
   }
 
-  /** Continues an interrupted hash with the rest of the blob. A mismatch changes no verdict, because the sender is unknown. */
+  /** Continues an interrupted hash with the rest of the blob. A mismatch changes no result, because the sender is unknown. */
   resume(job: Job, check: TransferCheck): TransferCheck {
     const progress = this.#interrupted.get(job.digest)
     if (progress === undefined || progress.offset < job.body.start || !isTail(job.body)) return check

@@ -62,7 +62,7 @@ const maxKnownBytes = 8 * 2 ** 20
 /** How long a verified map is used to judge new claims without downloading the blob again. */
 const knownForMs = 600_000
 
-const verdicts: Readonly<Record<Exclude<CorruptionEvidence['evidence'], 'digest'>, string>> = {
+const explanations: Readonly<Record<Exclude<CorruptionEvidence['evidence'], 'digest'>, string>> = {
   copy: 'its copy is corrupt',
   map: 'its chunk map is wrong',
   piece: 'it sent a corrupt piece',
@@ -183,10 +183,10 @@ export class Disputes {
     return party.isCorrupt
   }
 
-  #markCorrupt(digest: Digest, party: Party, evidence: keyof typeof verdicts): void {
+  #markCorrupt(digest: Digest, party: Party, evidence: keyof typeof explanations): void {
     if (party.isCorrupt) return
     party.isCorrupt = true
-    new TransferAttempt(party.peer, this.#deps).markCorrupt({ digest, evidence }, verdicts[evidence])
+    new TransferAttempt(party.peer, this.#deps).markCorrupt({ digest, evidence }, explanations[evidence])
   }
 }
 

@@ -91,8 +91,8 @@ export class LocalIntegrity {
       this.count('map')
       return { kind: 'map', local: known }
     }
-    const verdict = await this.#hashFirst(digest, blob, request)
-    if (verdict !== undefined) return verdict
+    const result = await this.#hashFirst(digest, blob, request)
+    if (result !== undefined) return result
     this.count(request.isWhole ? 'held-tail' : 'unchecked')
     if (request.isWhole)
       return { kind: 'summing', builder: new LocalMapBuilder(digest, blob.stamp, 'digest') }

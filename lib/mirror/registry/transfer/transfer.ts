@@ -151,7 +151,7 @@ class Transfer {
       next += chunk.bytes.length
       this.#position = next
       if (outcome.wrong === undefined && next > body.end) {
-        // Verify before the attempt ends, so that its report has the verdict and precedes the last byte.
+        // Verify before the attempt ends, so that its report has the result and precedes the last byte.
         const last = check.finish()
         end = { ...last, free: [...outcome.free, ...last.free] }
         if (end.wrong === undefined) continue

@@ -12,7 +12,7 @@ import {
   talosFile,
 } from '../../../adapters/containerd-config/containerd-files.ts'
 import { containerdEdits } from '../../../adapters/containerd-config/containerd-fix.ts'
-import { containerdLines } from '../../../adapters/containerd-config/containerd-verdicts.ts'
+import { containerdLines } from '../../../adapters/containerd-config/containerd-results.ts'
 import { criSettings } from '../../../adapters/containerd-config/cri-settings.ts'
 import { readsFolder } from '../../../adapters/containerd-config/registry-advice.ts'
 import { askContainerd } from '../../../adapters/containerd-config/running-containerd.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { CatalogService } from '../../../../lib/base/core/cluster.ts'
 import { StarlingError } from '../../../../lib/base/core/errors.ts'
-import type { BroadcastVerdict } from '../../../../lib/base/core/messaging.ts'
+import type { BroadcastValidation } from '../../../../lib/base/core/messaging.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
 import type { Logger } from '../../../../lib/base/core/ports.ts'
 import { OfferFilter } from '../../../../lib/base/core/reference.ts'
@@ -19,7 +19,7 @@ export interface CatalogNode {
   readonly published: Delta[]
   readonly topics: Set<string>
   readonly counts: Map<string, number>
-  receive(message: Uint8Array, topic?: string): BroadcastVerdict
+  receive(message: Uint8Array, topic?: string): BroadcastValidation
   outcome(message: Uint8Array, topic?: string): string
 }
 
@@ -28,7 +28,7 @@ export function makeNode(options: Partial<CatalogOptions> = {}): CatalogNode {
   const published: Delta[] = []
   const topics = new Set<string>()
   const counts = new Map<string, number>()
-  let listener: (registry: string, from: PeerId, message: Uint8Array) => BroadcastVerdict = () => 'ignore'
+  let listener: (registry: string, from: PeerId, message: Uint8Array) => BroadcastValidation = () => 'ignore'
   let epoch = 0
   const catalog = createCatalogService({
     ...makeIdentity(),

@@ -5,7 +5,7 @@ export interface MapClaim<P> {
   readonly key: string
 }
 
-export type MapVerdict<P> =
+export type VoteResult<P> =
   /** This map has the most votes. The peers in `against` supplied a different one. */
   | {
       readonly type: 'agreed'
@@ -19,7 +19,7 @@ export type MapVerdict<P> =
   | { readonly type: 'too-few' }
 
 /** Chooses a chunk map by plurality vote. */
-export function voteOnMaps<P>(claims: readonly MapClaim<P>[]): MapVerdict<P> {
+export function voteOnMaps<P>(claims: readonly MapClaim<P>[]): VoteResult<P> {
   if (claims.length < 2) return { type: 'too-few' }
   const byKey = Map.groupBy(claims, ({ key }) => key)
   const [first, second] = [...byKey].sort((a, b) => b[1].length - a[1].length)

@@ -26,7 +26,7 @@ export interface RedirectTarget {
 }
 
 /** Index of the holder and its address, or why the bytes go through this node. */
-export type RedirectVerdict =
+export type RedirectChoice =
   | { readonly holder: number; readonly address: string }
   | { readonly proxied: 'mode' | 'ranged' | 'client' | 'size' | 'holders' }
 
@@ -34,7 +34,7 @@ export type RedirectVerdict =
  * May containerd be sent to a holder? Only a client that gives up on a silent host soon and comes back here with a
  * `Range` when the body breaks: containerd from 2.1 on honours `dial_timeout`.
  */
-export function chooseRedirect(question: RedirectQuestion): RedirectVerdict {
+export function chooseRedirect(question: RedirectQuestion): RedirectChoice {
   const { mode, ranged, sizeBytes, holders } = question
   if (mode === 'proxy') return { proxied: 'mode' }
   if (ranged) return { proxied: 'ranged' }

@@ -21,20 +21,20 @@ for (const [text, type] of table) {
 }
 
 test('names the dissenting holders regardless of response order', () => {
-  const verdict = voteOnMaps(claims('bab'))
-  assert.deepEqual(verdict, { type: 'agreed', key: 'b', voters: [0, 2], against: [1] })
+  const vote = voteOnMaps(claims('bab'))
+  assert.deepEqual(vote, { type: 'agreed', key: 'b', voters: [0, 2], against: [1] })
 })
 
 test('accepts a map only if it has more votes than any other', () => {
   fc.assert(
     fc.property(fc.array(fc.constantFrom('a', 'b', 'c'), { maxLength: 9 }), (keys) => {
-      const verdict = voteOnMaps(keys.map((key, peer) => ({ peer, key })))
-      if (verdict.type !== 'agreed') return
+      const vote = voteOnMaps(keys.map((key, peer) => ({ peer, key })))
+      if (vote.type !== 'agreed') return
       const count = (key: string) => keys.filter((other) => other === key).length
       for (const key of ['a', 'b', 'c']) {
-        assert.ok(key === verdict.key || count(key) < count(verdict.key))
+        assert.ok(key === vote.key || count(key) < count(vote.key))
       }
-      assert.equal(verdict.voters.length + verdict.against.length, keys.length)
+      assert.equal(vote.voters.length + vote.against.length, keys.length)
     }),
   )
 })

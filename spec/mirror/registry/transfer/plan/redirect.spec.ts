@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import {
   chooseRedirect,
+  type RedirectChoice,
   type RedirectQuestion,
-  type RedirectVerdict,
 } from '../../../../../lib/mirror/registry/transfer/plan/redirect.ts'
 
 const good = { lastSeenAgoMs: 300, address: '192.0.2.7' }
@@ -17,7 +17,7 @@ const asked: RedirectQuestion = {
 const sent = { holder: 0, address: '192.0.2.7' }
 const large = 64 * 2 ** 20
 
-const table: readonly (readonly [string, Partial<RedirectQuestion>, RedirectVerdict])[] = [
+const table: readonly (readonly [string, Partial<RedirectQuestion>, RedirectChoice])[] = [
   ['a complete blob on a recently seen holder', {}, sent],
   ['any request in proxy mode', { mode: 'proxy' }, { proxied: 'mode' }],
   ['a range request, as after an interrupted redirect', { ranged: true }, { proxied: 'ranged' }],
@@ -60,9 +60,9 @@ const table: readonly (readonly [string, Partial<RedirectQuestion>, RedirectVerd
   ],
 ]
 
-for (const [what, changes, verdict] of table) {
-  const outcome = 'holder' in verdict ? 'is redirected' : `goes through this node: ${verdict.proxied}`
+for (const [what, changes, choice] of table) {
+  const outcome = 'holder' in choice ? 'is redirected' : `goes through this node: ${choice.proxied}`
   test(`${what} ${outcome}`, () => {
-    assert.deepEqual(chooseRedirect({ ...asked, ...changes }), verdict)
+    assert.deepEqual(chooseRedirect({ ...asked, ...changes }), choice)
   })
 }

@@ -1,9 +1,9 @@
 import { advice } from '../../base/core/advice.ts'
 import {
   type CheckLine,
+  type CheckResult,
   mirrorBypassed,
   ok,
-  type Verdict,
   warning,
   wrong,
 } from '../../base/core/check-line.ts'
@@ -11,7 +11,7 @@ import type { Place } from '../../base/system/deployment-kind.ts'
 import { discardedIn, transferConfigPath } from './containerd-config.ts'
 import type { TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
-import { mismatchRemedy, readsFolder, registryVerdict, remedyOf } from './registry-advice.ts'
+import { mismatchRemedy, readsFolder, registryResult, remedyOf } from './registry-advice.ts'
 import { unpackLines } from './unpack-advice.ts'
 
 export interface ContainerdFacts {
@@ -58,11 +58,11 @@ export function containerdLines({
     ? discardedLayers(file, retainLayers, alternative)
     : ok('layers are kept after unpacking')
   const folders = (folder: string): CheckLine[] => [
-    { what: 'config_path of CRI', ...registryVerdict(files, version, folder, place, isLoaded, templates) },
+    { what: 'config_path of CRI', ...registryResult(files, version, folder, place, isLoaded, templates) },
     { what: 'config_path of transfers', ...transferPath(transferConfigPath(files), folder) },
     ...templates.map((template) => ({
       what: 'template',
-      ...templateVerdict(template, folder, place, retainLayers),
+      ...templateResult(template, folder, place, retainLayers),
     })),
   ]
   return [
@@ -76,7 +76,7 @@ export function containerdLines({
   ]
 }
 
-function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
+function criIsOff(files: readonly ConfigFile[], place: Place): CheckResult {
   const file = files.find(({ content }) => Array.isArray(content.disabled_plugins))?.path
   const where = place === 'machine' ? file : `${file} on the host`
   return warning(
@@ -86,7 +86,7 @@ function criIsOff(files: readonly ConfigFile[], place: Place): Verdict {
   )
 }
 
-function lazyLayers(name: string, lazyPulls: boolean): Verdict {
+function lazyLayers(name: string, lazyPulls: boolean): CheckResult {
   const unshared = `${name} mounts images without downloading their layers, so this node cannot share them`
   if (/^(?:nydus|overlaybd)/.test(name)) return warning('LAZY_SNAPSHOTTER', unshared, 'not-shared')
   if (lazyPulls)
@@ -102,7 +102,7 @@ function lazyLayers(name: string, lazyPulls: boolean): Verdict {
   )
 }
 
-function transferPath(configPath: string | undefined, certsDir: string): Verdict {
+function transferPath(configPath: string | undefined, certsDir: string): CheckResult {
   if (configPath === undefined)
     return ok('not set and not required: the kubelet uses the CRI setting, and ctr uses --hosts-dir')
   return configPath === certsDir
@@ -113,7 +113,7 @@ function transferPath(configPath: string | undefined, certsDir: string): Verdict
       )
 }
 
-const discardedLayers = (file: string, retainLayers: boolean, alternative = ''): Verdict =>
+const discardedLayers = (file: string, retainLayers: boolean, alternative = ''): CheckResult =>
   retainLayers
     ? ok(`discard_unpacked_layers is on in ${file}, and retainLayers keeps the layers of shared images`)
     : wrong(
@@ -122,12 +122,12 @@ const discardedLayers = (file: string, retainLayers: boolean, alternative = ''):
         'not-shared',
       )
 
-function templateVerdict(
+function templateResult(
   template: TemplateFacts,
   certsDir: string,
   place: Place,
   retainLayers: boolean,
-): Verdict {
+): CheckResult {
   const { file, usesBase, configPath, discardsLayers } = template
   if (discardsLayers && !retainLayers) return discardedLayers(file, retainLayers)
   if (configPath !== undefined && configPath !== certsDir && !configPath.includes('{{')) {

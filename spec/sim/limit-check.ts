@@ -6,7 +6,7 @@ export interface Miss {
 }
 
 /** What one run of a sweep has shown. */
-export interface Verdict {
+export interface LimitCheck {
   /** Failed pulls and leaks. Any of them fails the sweep. */
   readonly errors: readonly string[]
   readonly misses: readonly Miss[]
@@ -17,10 +17,10 @@ export function missOf(figure: string, value: number, limit: number): Miss[] {
 }
 
 /** Compares figures with their limits. A figure with several values counts with its highest. */
-export function verdictOf<K extends string>(
+export function checkLimits<K extends string>(
   figures: { readonly errors?: readonly string[] } & Readonly<Record<NoInfer<K>, number | readonly number[]>>,
   limits: Readonly<Partial<Record<K, number>>>,
-): Verdict {
+): LimitCheck {
   const misses = (Object.entries(limits) as [K, number][]).flatMap(([key, limit]) =>
     missOf(key, Math.max(...[figures[key] as number].flat()), limit),
   )

@@ -1,5 +1,5 @@
 import { advice } from '../../base/core/advice.ts'
-import { ok, type Verdict, warning, wrong } from '../../base/core/check-line.ts'
+import { type CheckResult, ok, warning, wrong } from '../../base/core/check-line.ts'
 import { type Endpoint, formatEndpoint } from '../../base/core/peer.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { slowContent } from '../../node/status/containerd-view.ts'
@@ -10,10 +10,10 @@ const clockWarningMs = 30_000
 /** Certificates are backdated by five minutes, so a node with a larger skew rejects new ones. */
 const maxClockSkewMs = 300_000
 
-export function certificatesVerdict(
+export function certificatesResult(
   certificates: readonly { readonly name: string; readonly notAfterMs: number }[],
   nowMs: number,
-): Verdict {
+): CheckResult {
   const soon = certificates.filter(({ notAfterMs }) => notAfterMs - nowMs < soonMs)
   if (soon.length === 0) return ok('all certificates are valid for at least two weeks')
   const named = soon.map(
@@ -41,7 +41,7 @@ const usualPortOwners: Readonly<Record<number, string>> = {
   5001: 'the embedded registry of K3s and RKE2 uses 5001',
 }
 
-export function portVerdict({ endpoint, transport, own, bindError, nodeRuns }: PortFacts): Verdict {
+export function portResult({ endpoint, transport, own, bindError, nodeRuns }: PortFacts): CheckResult {
   const place = `${transport} ${formatEndpoint(endpoint)}`
   if (own) return ok(`${place}: this node listens`)
   switch (bindError) {
@@ -86,7 +86,7 @@ export interface PeerFacts {
 }
 
 /** Reports whether peers are known and their TCP ports are reachable. */
-export function peersVerdict(peers: readonly PeerFacts[], hasBootstrap: boolean): Verdict {
+export function peersResult(peers: readonly PeerFacts[], hasBootstrap: boolean): CheckResult {
   if (peers.length === 0) {
     return hasBootstrap
       ? wrong('NO_PEERS', 'no peer has responded yet; check that bootstrap lists running nodes')
@@ -109,7 +109,7 @@ export interface ReachFacts {
 
 const problemsOf = (targets: readonly ReachFacts[]) => targets.flatMap(({ problem }) => problem ?? [])
 
-export function serversVerdict(targets: readonly ReachFacts[]): Verdict {
+export function serversResult(targets: readonly ReachFacts[]): CheckResult {
   const problems = problemsOf(targets)
   if (problems.length === 0) return ok('all servers accept connections')
   return problems.length === targets.length
@@ -120,8 +120,8 @@ export function serversVerdict(targets: readonly ReachFacts[]): Verdict {
     : warning('SERVER_DOWN', `some servers do not respond: ${someOf(problems)}`)
 }
 
-/** Replaces `peersVerdict` while no local node is running. */
-export function bootstrapVerdict(targets: readonly ReachFacts[]): Verdict {
+/** Replaces `peersResult` while no local node is running. */
+export function bootstrapResult(targets: readonly ReachFacts[]): CheckResult {
   if (targets.length === 0)
     return warning(
       'BOOTSTRAP_INCOMPLETE',
@@ -149,7 +149,7 @@ export interface UdpFacts {
   readonly wrongKey: number
 }
 
-export function udpVerdict({
+export function udpResult({
   port,
   wanted,
   available,
@@ -157,7 +157,7 @@ export function udpVerdict({
   received,
   tcpOnly,
   wrongKey,
-}: UdpFacts): Verdict {
+}: UdpFacts): CheckResult {
   if (!wanted) return ok('UDP is disabled (p2p.udp); members are probed over TCP, which takes longer')
   if (!available)
     return warning(
@@ -185,7 +185,7 @@ export function udpVerdict({
 }
 
 /** Compares this machine's clock with those of other nodes. */
-export function clockVerdict(peers: readonly PeerFacts[]): Verdict {
+export function clockResult(peers: readonly PeerFacts[]): CheckResult {
   const skews = peers.flatMap(({ name, skewMs }) => (skewMs === undefined ? [] : [{ name, skewMs }]))
   if (skews.length === 0)
     return ok('within the validity of the certificates; no peer is available for comparison')
@@ -203,17 +203,17 @@ export function clockVerdict(peers: readonly PeerFacts[]): Verdict {
 }
 
 /** @param problem why the content directory is unreadable */
-export function contentVerdict(
+export function contentResult(
   kind: string,
   place: string | undefined,
   problem: string | undefined,
-): Verdict {
+): CheckResult {
   if (problem === undefined) return ok(`${place} can be read`)
   return kind === 'containerd' ? slowContent(problem) : wrong('STORE_UNAVAILABLE', problem)
 }
 
 /** Reports whether a registry's `WWW-Authenticate` challenge (RFC 7235) works with the credentials in hosts.toml. */
-export function challengeVerdict(host: string, challenge: string | undefined): Verdict {
+export function challengeResult(host: string, challenge: string | undefined): CheckResult {
   if (challenge === undefined) return ok(`${host} could not be queried; its credentials are sent in a header`)
   if (!/^bearer\b/i.test(challenge)) return ok(`${host} accepts Basic authentication`)
   return warning(

@@ -7,7 +7,7 @@ import {
   readTemplates,
   templateFacts,
 } from '../../../lib/adapters/containerd-config/containerd-files.ts'
-import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-verdicts.ts'
+import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-results.ts'
 import { tomlTable } from '../../../lib/adapters/containerd-config/toml-edit.ts'
 import { codedLine } from '../../support/problems.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
