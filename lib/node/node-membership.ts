@@ -15,7 +15,7 @@ import { checkForClone } from '../cluster/peers/clone-check.ts'
 import { certificateKeyHashOf } from '../cluster/trust/certificate-chain.ts'
 import type { PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
 
-interface Connections {
+interface HostAndAddresses {
   readonly host: PeerNetwork['host']
   readonly addresses: PeerAddresses
 }
@@ -23,7 +23,7 @@ interface Connections {
 /** Creates the membership service, with the record that describes this node to its peers. */
 export async function createNodeMembership(
   options: PeerNetworkOptions,
-  parts: Connections & Pick<MembershipOptions, 'datagrams' | 'rpc' | 'attestations'>,
+  parts: HostAndAddresses & Pick<MembershipOptions, 'datagrams' | 'rpc' | 'attestations'>,
 ): Promise<RunningMembership> {
   const { config, credentials, settings, addPeers, clock, rng, log, metrics } = options
   const { host, addresses, datagrams, rpc, attestations } = parts
@@ -72,7 +72,7 @@ async function createdMsOf({ dataDir, store }: NodeConfig): Promise<number> {
 
 /** Updates the node's record and link state from the machine's current addresses. */
 export function refreshAddresses(
-  parts: Connections & { link: LinkWatch; membership: RunningMembership },
+  parts: HostAndAddresses & { link: LinkWatch; membership: RunningMembership },
 ): void {
   const { addresses, link, membership, host } = parts
   const isOwn = (endpoint: Endpoint) => addresses.isOwn(endpoint)

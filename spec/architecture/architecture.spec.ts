@@ -82,6 +82,18 @@ describe('the architecture', () => {
     )
   })
 
+  it('gives no private type the name of an exported one', () => {
+    const namesIn = (text: string, prefix: string) =>
+      text.match(new RegExp(`(?<=^${prefix}(?:interface|type|(?:abstract )?class) )\\w+`, 'gm')) ?? []
+    const exported = new Set(product.flatMap(({ text }) => namesIn(text, 'export ')))
+    const hidden = product.flatMap(({ path, text }) => namesIn(text, '').map((name) => ({ path, name })))
+    assert.ok(exported.size > 0 && hidden.length > 0)
+    assert.deepEqual(
+      hidden.filter(({ name }) => exported.has(name)),
+      [],
+    )
+  })
+
   it('exports only lib/index.ts', () => {
     const built = { types: './dist/lib/index.d.ts', default: './dist/lib/index.js' }
     assert.deepEqual(readPackageFile().exports, { '.': built })

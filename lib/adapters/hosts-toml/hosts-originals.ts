@@ -40,11 +40,11 @@ export interface ReadFolder extends Pick<FoundFolder, 'folder' | 'files' | 'prob
   readonly changedMs?: number
 }
 
-type Origin = Pick<FoundFolder, 'original' | 'isCreated' | 'isReplaced' | 'link' | 'hasLostEdit'> & {
+type FolderOrigin = Pick<FoundFolder, 'original' | 'isCreated' | 'isReplaced' | 'link' | 'hasLostEdit'> & {
   /** The operator has changed the file since Starling generated it. */
   readonly isEdited?: boolean
 }
-type State = FoundFolder & Origin
+type State = FoundFolder & FolderOrigin
 
 /** Omits the stand-ins, whose changes count for the directories that they represent. */
 export function withOriginals(read: readonly ReadFolder[], isK3s: boolean): FoundFolder[] {
@@ -61,7 +61,7 @@ export function withOriginals(read: readonly ReadFolder[], isK3s: boolean): Foun
   return withFiles.map((state) => withLinkedDirectory(state, withFiles))
 }
 
-function originOf(dir: ReadFolder): Origin {
+function originOf(dir: ReadFolder): FolderOrigin {
   const { folder, hosts, directoryLink, hostsLink, backup, backupLink, isBare } = dir
   const plain = typeof hosts === 'object' ? hosts : undefined
   if (directoryLink !== undefined) {

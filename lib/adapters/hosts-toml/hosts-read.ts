@@ -29,7 +29,7 @@ export const tlsTable = 'starling'
 /** Containerd's behaviour without any configuration. */
 export const registryOnly: ConfiguredHosts = { hosts: [], server: { url: undefined } }
 
-type Table = Readonly<Record<string, unknown>>
+type ParsedTable = Readonly<Record<string, unknown>>
 
 const capabilityNames: readonly string[] = ['pull', 'resolve', 'push', 'referrers'] satisfies Capability[]
 
@@ -45,7 +45,7 @@ const goDuration = /^[+-]?(?:0|(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|[uµμ]s|ms|s|m|h
  */
 export function readHostsToml(text: string, isK3s = false): ConfiguredHosts | InvalidHosts {
   try {
-    const { server, host, [tlsTable]: _tls, ...settings } = parse(text.replace(/^\ufeff/, '')) as Table
+    const { server, host, [tlsTable]: _tls, ...settings } = parse(text.replace(/^\ufeff/, '')) as ParsedTable
     if (server !== undefined && typeof server !== 'string')
       throw new InvalidHostsError('server is not a string')
     const hosts = Object.entries(tableOf(host ?? {}, 'host'))
@@ -82,7 +82,7 @@ export function readCertificates(names: readonly string[]): ConfiguredHosts {
   return { hosts: [], server: { url: undefined, ...files } }
 }
 
-function entryOf(url: string | undefined, table: Table): HostEntry {
+function entryOf(url: string | undefined, table: ParsedTable): HostEntry {
   const { capabilities, ca, client, skip_verify, override_path, header, rewrite, dial_timeout, ...other } =
     table
   if (url !== undefined && URL.parse(url.startsWith('http') ? url : `https://${url}`) === null) {
@@ -134,7 +134,7 @@ function headersOf(value: unknown): Record<string, string | readonly string[]> {
   )
 }
 
-function tableOf(value: unknown, what: string): Table {
+function tableOf(value: unknown, what: string): ParsedTable {
   if (isObject(value)) return value
   throw new InvalidHostsError(`${what} is not a table`)
 }

@@ -39,7 +39,7 @@ interface Section {
   readonly typed: string[]
 }
 
-type Entry = Record<string, unknown>
+type HostFields = Record<string, unknown>
 
 /** @param defaultUrl the host that an empty `server` stands for */
 export function operatorText(generated: string, defaultUrl: string): OperatorText {
@@ -95,7 +95,8 @@ function mirrorEntryIn(content: TomlTable, backup = ''): (entry: TomlTable) => b
   return (entry) => isAdded && entry === first
 }
 
-const hostsOf = (content: TomlTable) => (isObject(content.host) ? content.host : {}) as Record<string, Entry>
+const hostsOf = (content: TomlTable) =>
+  (isObject(content.host) ? content.host : {}) as Record<string, HostFields>
 
 export const entriesOf = (content: TomlTable): TomlTable[] =>
   [content, ...Object.values(hostsOf(content))].filter(isObject)
@@ -104,7 +105,7 @@ export const entriesOf = (content: TomlTable): TomlTable[] =>
 export function withoutMirror(
   { [tlsTable]: _tls, ...content }: TomlTable,
   isMirror: (entry: TomlTable) => boolean,
-): Entry {
+): HostFields {
   const hosts = Object.entries(hostsOf(content)).filter(
     ([url, entry]) => !isRepeatedHost({ url }) && !(isObject(entry) && isMirror(entry)),
   )
@@ -167,16 +168,16 @@ function decoded(json: string): string {
  * operator's, so that no value of registries.yaml becomes theirs.
  * @returns whether all edits have been applied
  */
-function adoptEdits(content: Entry, sections: readonly Section[], defaultUrl: string): boolean {
+function adoptEdits(content: HostFields, sections: readonly Section[], defaultUrl: string): boolean {
   const serverUrl = () => String(content.server || defaultUrl)
   const urlMark = (url: string) => markOf(['server', url])
   const keyOf = (mark: string) => Object.keys(hostsOf(content)).find((url) => urlMark(url) === mark)
   const entryOf = (url: string) =>
     hostsOf(content)[keyOf(urlMark(url)) ?? ''] ??
     (addressOf({ url }) === addressOf({ url: serverUrl() }) ? content : undefined)
-  const addHost = (url: string): Entry => {
+  const addHost = (url: string): HostFields => {
     content.host = { ...hostsOf(content), [url]: {} }
-    return hostsOf(content)[url] as Entry
+    return hostsOf(content)[url] as HostFields
   }
   const rename = (mark: string, url: string) => {
     const key = keyOf(mark)

@@ -34,7 +34,7 @@ export type OwnAttempt = Pick<Attempt, 'steps' | 'response' | 'wasChallenged'> &
 /** The reason for watching an endpoint. After a `last-pull`, containerd does not return to the mirror. */
 export type Purpose = 'pull' | 'last-pull' | 'hint'
 
-type RequestOptions = Pick<ManifestRequest, 'stopsAtLogin' | 'isBackground'> & { onStep?(): void }
+type EndpointRequestOptions = Pick<ManifestRequest, 'stopsAtLogin' | 'isBackground'> & { onStep?(): void }
 
 /** A hint probes another repository than it requests, so that one hanging repository makes no endpoint silent. */
 const hintRepository = 'starling/probe'
@@ -149,7 +149,7 @@ export class EndpointRequests {
     { repository, tag }: TagName,
     host: UpstreamHost,
     progress: OwnAttempt,
-    { onStep, ...how }: RequestOptions,
+    { onStep, ...how }: EndpointRequestOptions,
   ): Promise<void> {
     const { endpoint } = progress
     // Containerd requests a new token for each pull, so it fails with the token server.

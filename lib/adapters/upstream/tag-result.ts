@@ -105,7 +105,7 @@ const silent = (registry: string): TagCheck => ({
 })
 const late = (problem: string) => ({ state: 'undecided', problem, isLate: true }) as const
 
-interface Evidence {
+interface EndpointFindings {
   readonly registry: string
   readonly responses: readonly HostResponse[]
   /** The result of Starling's own requests alone. */
@@ -134,16 +134,16 @@ const pullResults = {
   silent: ({ registry }) => silent(registry),
   /** The hosts that have failed for Starling fail for containerd too. */
   confirmed: ({ own }) => own,
-} satisfies Record<string, (evidence: Evidence) => TagCheck | undefined>
+} satisfies Record<string, (evidence: EndpointFindings) => TagCheck | undefined>
 
-type Situation = keyof typeof pullResults
+type EndpointSituation = keyof typeof pullResults
 
 const isPending = ({ response, finding, isStalled }: Attempt, isOverdue: boolean) =>
   response === undefined && finding !== 'silent' && !(isOverdue && isStalled)
 const respondsToContainerd = ({ finding }: Attempt) => finding === 'responded'
 
 /** The last host serves the tag. Containerd would pass on to it after one timeout at each earlier host. */
-function situationIfServed(attempts: readonly Attempt[], isOverdue: boolean): Situation {
+function situationIfServed(attempts: readonly Attempt[], isOverdue: boolean): EndpointSituation {
   const earlier = attempts.filter(isUnresponsive)
   if (earlier.some((one) => isPending(one, isOverdue))) return 'awaits-response'
   if (earlier.some(respondsToContainerd)) return 'late'
@@ -152,9 +152,9 @@ function situationIfServed(attempts: readonly Attempt[], isOverdue: boolean): Si
 
 function situationOf(
   attempts: readonly Attempt[],
-  { own, responses }: Evidence,
+  { own, responses }: EndpointFindings,
   isOverdue: boolean,
-): Situation {
+): EndpointSituation {
   if (attempts.every(hasResponse)) return 'responded'
   if (own.state === 'served') return situationIfServed(attempts, isOverdue)
   if (responses.some((one) => mayServe(one) || mayServeContainerd(one))) return 'responded'

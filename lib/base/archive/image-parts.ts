@@ -8,7 +8,7 @@ import { type Descriptor, parseDescriptor, parseEntries, parseJson } from './doc
 
 export type ReadManifest = (digest: Digest) => Promise<Uint8Array | undefined>
 
-interface Manifest {
+interface ManifestFields {
   /** Undefined if containerd would reject the document. */
   readonly mediaType: string | undefined
   readonly sizeBytes: number
@@ -18,7 +18,7 @@ interface Manifest {
   readonly blobs: readonly Descriptor[]
 }
 
-function manifestOf(bytes: Uint8Array): Manifest {
+function manifestOf(bytes: Uint8Array): ManifestFields {
   const { manifests, config, layers } = (parseJson(bytes) ?? {}) as Record<string, unknown>
   const entries = Array.isArray(manifests) ? parseEntries(manifests) : undefined
   const listed = entries ? [] : [config].concat(layers)
@@ -37,7 +37,7 @@ export async function* walkManifests<Entry>(
   read: (entry: Entry) => Promise<Uint8Array | undefined>,
   follow: (entries: readonly Descriptor[], index: Entry) => readonly Entry[],
   depth = 0,
-): AsyncGenerator<[Entry, Manifest | undefined]> {
+): AsyncGenerator<[Entry, ManifestFields | undefined]> {
   const bytes = await read(root)
   const manifest = bytes && manifestOf(bytes)
   yield [root, manifest]

@@ -16,7 +16,7 @@ const maxPlatforms = 64
 const maxSpellings = 8
 const maxRevision = 2 ** 52
 
-interface Revision {
+interface NameRevision {
   /** The fully qualified reference, in the cluster's spelling. */
   readonly name: string
   /** The time in Unix milliseconds, raised if necessary to exceed the name's earlier revisions. */
@@ -24,13 +24,13 @@ interface Revision {
 }
 
 /** Ends every earlier import of a name. */
-export interface Removal extends Revision {
+export interface Removal extends NameRevision {
   /** The nodes only unpin the image. Version 0.7.0 rejects such an entry, and so deletes nothing either. */
   readonly keepsImage?: true
 }
 
 /** Defines a name for some platforms. */
-export interface Build extends Revision {
+export interface Build extends NameRevision {
   readonly digest: Digest
   /** Empty if the image runs anywhere. */
   readonly platforms: readonly string[]

@@ -2,7 +2,7 @@
 
 import { CST, Lexer, type YAMLError } from 'yaml'
 
-type Step = () => Generator<string, unknown>
+type YamlStep = () => Generator<string, unknown>
 
 /** The private members of the lexer that this module uses. The package has no option for them, and its version is pinned. */
 interface LexerInternals {
@@ -10,8 +10,8 @@ interface LexerInternals {
   indentNext: number
   /** The number of open brackets. */
   readonly flowLevel: number
-  parseFlowCollection: Step
-  parseQuotedScalar: Step
+  parseFlowCollection: YamlStep
+  parseQuotedScalar: YamlStep
 }
 
 /** Yields the lexemes of a manifest, at their original offsets. Indentation has no meaning between brackets or quotes. */

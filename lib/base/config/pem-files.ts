@@ -10,7 +10,7 @@ export type ClientFiles = readonly [cert: string] | readonly [cert: string, key:
 const maxSizeBytes = 4 * 1024 * 1024
 const certificate = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g
 
-interface Problem {
+interface PemProblem {
   readonly problem: string
 }
 
@@ -29,21 +29,21 @@ export async function clientProblem(files: ClientFiles): Promise<string | undefi
 /** Reads the PEM files of a TLS client, or returns why containerd could not use them. */
 export async function readClientTls(
   files: Pick<TrustFiles, 'serverCa' | 'clientCert' | 'clientKey'>,
-): Promise<{ readonly ca: string; readonly cert: string; readonly key: string } | Problem> {
+): Promise<{ readonly ca: string; readonly cert: string; readonly key: string } | PemProblem> {
   const ca = await readCa(files.serverCa)
   if ('problem' in ca) return ca
   const client = await readClient([files.clientCert, files.clientKey])
   return 'problem' in client ? client : { ca: ca.text, ...client }
 }
 
-async function readCa(path: string): Promise<{ readonly text: string } | Problem> {
+async function readCa(path: string): Promise<{ readonly text: string } | PemProblem> {
   const file = await readPem(path)
   if ('problem' in file || certificatesOf(file.text).length > 0) return file
   return { problem: `${path} holds no certificate` }
 }
 
 async function readClient([certPath, keyPath = certPath]: ClientFiles): Promise<
-  { readonly cert: string; readonly key: string } | Problem
+  { readonly cert: string; readonly key: string } | PemProblem
 > {
   const [cert, key] = [await readPem(certPath), await readPem(keyPath)]
   if ('problem' in cert) return cert
@@ -59,7 +59,7 @@ async function readClient([certPath, keyPath = certPath]: ClientFiles): Promise<
   }
 }
 
-async function readPem(path: string): Promise<{ readonly text: string } | Problem> {
+async function readPem(path: string): Promise<{ readonly text: string } | PemProblem> {
   try {
     // Opening a named pipe must not block.
     await using handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK)

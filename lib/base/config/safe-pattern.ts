@@ -4,7 +4,7 @@ export const maxPatternLength = 256
 /** The limit on backtracking steps for one match, which take a few milliseconds. */
 const maxSteps = 2 ** 21
 
-interface Cost {
+interface PatternCost {
   choices: number
   bars: number
 }
@@ -48,8 +48,8 @@ export function patternProblem(pattern: string): string | undefined {
   } catch {
     return 'it is not a valid regular expression'
   }
-  const groups: Cost[] = []
-  let current: Cost = { choices: 1, bars: 0 }
+  const groups: PatternCost[] = []
+  let current: PatternCost = { choices: 1, bars: 0 }
   let at = 0
   while (at < pattern.length) {
     const char = pattern[at]

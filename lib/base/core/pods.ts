@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 
-interface PodImage {
+interface ContainerImage {
   readonly name: string
   /** The kubelet may be pulling it. */
   readonly isAwaited: boolean
@@ -22,7 +22,7 @@ export interface PodFacts {
   /** Its spec is known to be the original one, so it has never named another image. */
   readonly isUnchanged?: boolean
   /** The images of all containers and volumes, as written. */
-  readonly images: readonly PodImage[]
+  readonly images: readonly ContainerImage[]
   /** The messages of the containers whose last pull has failed. They contain text that the pod's author controls. */
   readonly pullErrors: readonly string[]
 }

@@ -13,12 +13,12 @@ const marks = [
   ['utf-16be', [0xfe, 0xff]],
 ] as const
 
-interface Place {
+interface TextPlace {
   readonly line: number
   readonly column: number
 }
 
-function placeOf(text: string, index: number): Place {
+function placeOf(text: string, index: number): TextPlace {
   const before = text.slice(0, index)
   return { line: before.split('\n').length, column: index - before.lastIndexOf('\n') }
 }
@@ -58,7 +58,7 @@ export function decodeText(
   code: ErrorCode,
   maxSizeBytes = maxTextSizeBytes,
 ): string {
-  const fail = (reason: ErrorReason, message: string, hint: string, place?: Place): never => {
+  const fail = (reason: ErrorReason, message: string, hint: string, place?: TextPlace): never => {
     throw new StarlingError(code, message, { reason, hint, position: { file, ...place } })
   }
   const sizeBytes = typeof content === 'string' ? Buffer.byteLength(content) : content.length
@@ -87,7 +87,7 @@ export function decodeText(
 
 function decodeBytes(
   content: Uint8Array,
-  fail: (reason: ErrorReason, message: string, hint: string, place?: Place) => never,
+  fail: (reason: ErrorReason, message: string, hint: string, place?: TextPlace) => never,
 ): string {
   const mark = encodingMark(content)
   const encoding = mark ?? 'utf-8'

@@ -25,7 +25,7 @@ const samePeerTries = 3
 /** The mean number of nodes that open a connection to a returned member, to compare with it. */
 const contactsPerReturn = 8
 
-interface Plan {
+interface SyncPlan {
   readonly mirrored: MirroredRegistry
   /** Monotonic time of the next comparison; infinite where none is scheduled. */
   dueMs: number
@@ -43,7 +43,7 @@ interface Plan {
 export class SyncSchedule {
   readonly #context: CatalogContext
   readonly #synchroniser: CatalogSynchroniser
-  readonly #plans = new Map<MirroredRegistry, Plan>()
+  readonly #plans = new Map<MirroredRegistry, SyncPlan>()
   #started = false
 
   constructor(context: CatalogContext, synchroniser: CatalogSynchroniser) {
@@ -61,7 +61,7 @@ export class SyncSchedule {
   }
 
   opened(mirrored: MirroredRegistry): void {
-    const plan: Plan = {
+    const plan: SyncPlan = {
       mirrored,
       dueMs: Number.POSITIVE_INFINITY,
       settled: false,
@@ -118,7 +118,7 @@ export class SyncSchedule {
   }
 
   /** Schedules a comparison after a random delay, unless one is due sooner. `rounds`: the least number at the short interval. */
-  #soon(plan: Plan, minMs: number, maxMs: number, rounds = 0): void {
+  #soon(plan: SyncPlan, minMs: number, maxMs: number, rounds = 0): void {
     plan.rounds = Math.max(plan.rounds, rounds)
     if (!this.#started || plan.comparing || this.#context.isOver(plan.mirrored)) return
     const delayMs = this.#context.between(minMs, maxMs)
@@ -132,7 +132,7 @@ export class SyncSchedule {
     })
   }
 
-  async #compare(plan: Plan): Promise<void> {
+  async #compare(plan: SyncPlan): Promise<void> {
     const { mirrored, next } = plan
     plan.next = undefined
     const peer = next ?? this.#partner(mirrored, plan.rounds > 0 || hasGap(mirrored.state))
@@ -173,7 +173,7 @@ export class SyncSchedule {
     return outcome
   }
 
-  #learnFrom(plan: Plan, outcome: SyncOutcome | 'failed'): void {
+  #learnFrom(plan: SyncPlan, outcome: SyncOutcome | 'failed'): void {
     if (outcome === 'equal' || outcome === 'updated') {
       plan.settled = true
       plan.failures = outcome === 'equal' && hasGap(plan.mirrored.state) ? plan.failures + 1 : 0

@@ -28,7 +28,7 @@ const maxInFlight = 4
 const maxPending = 2 * defaultSettings.maxAwaitedRecords
 const requestTimeoutMs = 5_000
 
-interface Want {
+interface WantedRecord {
   readonly hash: string
   reporter: PeerId
   attempts: number
@@ -50,7 +50,7 @@ export interface FetcherParts {
  */
 export class RecordFetcher {
   readonly #parts: FetcherParts
-  readonly #waiting = new Map<string, Want>()
+  readonly #waiting = new Map<string, WantedRecord>()
   /** Hashes that are being fetched or are waiting for a delayed attempt. */
   readonly #asked = new Set<string>()
   #inFlight = 0
@@ -74,7 +74,7 @@ export class RecordFetcher {
     this.#waiting.clear()
   }
 
-  #enqueue(want: Want): void {
+  #enqueue(want: WantedRecord): void {
     const known = this.#waiting.get(want.hash)
     if (known === undefined) this.#waiting.set(want.hash, want)
     else known.reporter = want.reporter
@@ -91,7 +91,7 @@ export class RecordFetcher {
 
   #flush(): void {
     const connected = this.#parts.connected()
-    const batches = new Map<PeerId, Want[]>()
+    const batches = new Map<PeerId, WantedRecord[]>()
     for (const want of this.#waiting.values()) {
       const source = this.#sourceOf(want, connected)
       const batch = batches.get(source)
@@ -104,12 +104,12 @@ export class RecordFetcher {
     if (this.#waiting.size > 0) this.#schedule()
   }
 
-  #sourceOf(want: Want, connected: readonly PeerId[]): PeerId {
+  #sourceOf(want: WantedRecord, connected: readonly PeerId[]): PeerId {
     if (shouldFetchFromReporter(want, connected)) return want.reporter
     return connected[Math.floor(this.#parts.rng.next() * connected.length)] ?? want.reporter
   }
 
-  async #fetch(source: PeerId, batch: readonly Want[]): Promise<void> {
+  async #fetch(source: PeerId, batch: readonly WantedRecord[]): Promise<void> {
     this.#inFlight++
     for (const { hash } of batch) {
       this.#waiting.delete(hash)
@@ -144,7 +144,7 @@ export class RecordFetcher {
     if (this.#waiting.size > 0) this.#schedule()
   }
 
-  #enqueueAfter(delayMs: number, want: Want): void {
+  #enqueueAfter(delayMs: number, want: WantedRecord): void {
     this.#asked.add(want.hash)
     setTimeout(() => {
       this.#asked.delete(want.hash)
@@ -154,6 +154,9 @@ export class RecordFetcher {
 }
 
 /** Whether to fetch from the sender of the update instead of a random connected peer. */
-function shouldFetchFromReporter({ reporter, attempts }: Want, connected: readonly PeerId[]): boolean {
+function shouldFetchFromReporter(
+  { reporter, attempts }: WantedRecord,
+  connected: readonly PeerId[],
+): boolean {
   return attempts >= connectedAttempts || connected.length === 0 || connected.includes(reporter)
 }

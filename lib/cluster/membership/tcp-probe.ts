@@ -56,7 +56,7 @@ export async function probeOverTcp(
   const { peerId, body, timeoutMs, answerTimeoutMs } = target
   const startedMs = clock.monotonicMs()
   const sinceMs = () => clock.monotonicMs() - startedMs
-  const ask = async (): Promise<ProbeRequest> => {
+  const ask = async (): Promise<TcpProbeRequest> => {
     const options = {
       timeoutMs: Math.max(50, answerTimeoutMs - sinceMs()),
       maxAnswerSizeBytes: maxProbeAnswerSizeBytes,
@@ -71,8 +71,8 @@ export async function probeOverTcp(
   const early = await (asked && Promise.race([asked, delay(Math.min(headStartMs, timeoutMs / 2))]))
   if (early?.ok) return report({ result: 'answered', answers: early.answers })
   const port = reachProcess(target, Math.max(50, timeoutMs - sinceMs()), clock)
-  const answered = asked?.then<PortState | ProbeRequest>((outcome) => (outcome.ok ? outcome : port))
-  const first: PortState | ProbeRequest = await Promise.race([answered ?? port, port])
+  const answered = asked?.then<PortState | TcpProbeRequest>((outcome) => (outcome.ok ? outcome : port))
+  const first: PortState | TcpProbeRequest = await Promise.race([answered ?? port, port])
   if (typeof first !== 'string') return report({ result: 'answered', answers: first.ok ? first.answers : [] })
   report({ result: first, answers: [] })
   if (first !== 'accepted') return
@@ -95,7 +95,7 @@ function provesAlive(error: unknown): boolean {
 
 type PortState = 'accepted' | 'refused' | 'silent'
 
-type ProbeRequest =
+type TcpProbeRequest =
   | { readonly ok: true; readonly answers: readonly Uint8Array[] }
   | { readonly ok: false; readonly error: unknown; readonly tookMs: number }
 

@@ -8,7 +8,7 @@ const checksWhileIdle = 18
 /** The peer is pinged on each of the last checks. */
 const pingChecks = 3
 
-interface Watched {
+interface WatchedConnection {
   readonly connection: Pick<MessageStream, 'abort' | 'addEventListener'>
   readonly ping: () => void
   checksLeft: number
@@ -20,11 +20,11 @@ interface Watched {
  * than elapsed time lets a stalled process read pending data before it declares a timeout.
  */
 export class KeepAlive {
-  readonly #watched = new Set<Watched>()
+  readonly #watched = new Set<WatchedConnection>()
   #stopChecks: (() => void) | undefined
 
   /** Watches a connection until it closes. Call the returned function whenever it sends data. */
-  watch(muxer: { ping(): Promise<number> }, connection: Watched['connection']): () => void {
+  watch(muxer: { ping(): Promise<number> }, connection: WatchedConnection['connection']): () => void {
     const ping = () => void muxer.ping().catch(() => undefined)
     const watched = { connection, ping, checksLeft: checksAfterSend }
     this.#watched.add(watched)
@@ -49,7 +49,7 @@ export class KeepAlive {
     }
   }
 
-  #remove(watched: Watched): void {
+  #remove(watched: WatchedConnection): void {
     this.#watched.delete(watched)
     if (this.#watched.size > 0) return
     this.#stopChecks?.()

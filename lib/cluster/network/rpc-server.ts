@@ -16,7 +16,7 @@ export type RpcHandler = Parameters<PeerRpc['handle']>[1]
 /** Longer than the client's idle timeout, so the client normally closes the stream. */
 const idleTimeoutMs = 120_000
 
-type Refusal = 'busy' | 'silent' | 'too-large' | 'stalled' | 'failed'
+type RpcRefusal = 'busy' | 'silent' | 'too-large' | 'stalled' | 'failed'
 
 /** Server side of `PeerRpc`. It reads one request frame and writes response frames followed by an end marker. */
 export class RpcServer {
@@ -57,7 +57,7 @@ export class RpcServer {
   }
 
   async #serveOne(protocol: RpcProtocol, answer: RpcHandler, stream: Stream, peerId: PeerId): Promise<void> {
-    let phase: Refusal = 'silent'
+    let phase: RpcRefusal = 'silent'
     try {
       const maxFrameSizeBytes = this.#limits.maxRequestSizeBytes
       const frame = await this.#within(this.#limits.requestTimeoutMs, (signal) =>
@@ -112,7 +112,7 @@ export class RpcServer {
     return withDeadline(timeoutMs, [this.#stopping.signal], run)
   }
 
-  #refuse(protocol: RpcProtocol, peerId: PeerId, reason: Refusal, error?: unknown): void {
+  #refuse(protocol: RpcProtocol, peerId: PeerId, reason: RpcRefusal, error?: unknown): void {
     this.#metrics.count('starling_rpc_refused_total', { protocol, reason })
     this.#log.warn(`${protocol} ${reason}`, "failed to serve a peer's request", () => ({
       protocol,

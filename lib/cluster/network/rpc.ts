@@ -163,7 +163,7 @@ export class Rpc implements PeerRpc {
 }
 
 /** The state of an attempt at the moment of its failure. */
-interface FailedAttempt {
+interface FailedCall {
   /** The stream, if it came from the pool. */
   readonly kept: Stream | undefined
   readonly stream: Stream | undefined
@@ -173,7 +173,7 @@ interface FailedAttempt {
   readonly spare: Connection | undefined
 }
 
-function mayRepeat(error: unknown, { kept, stream, connection, spare }: FailedAttempt): boolean {
+function mayRepeat(error: unknown, { kept, stream, connection, spare }: FailedCall): boolean {
   // Nothing was sent. A failed dial is final.
   if (stream === undefined)
     return connection !== undefined && (connection.status !== 'open' || spare !== undefined)

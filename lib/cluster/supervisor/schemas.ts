@@ -1,21 +1,24 @@
 import { maxNodeNameLength } from '../../base/core/config.ts'
 
-type Schema = Readonly<Record<string, unknown>>
+type BodySchema = Readonly<Record<string, unknown>>
 
 /** Every string has a length limit, because unauthenticated clients can send requests. */
-const text = (maxLength: number, description: string): Schema => ({
+const text = (maxLength: number, description: string): BodySchema => ({
   type: 'string',
   minLength: 1,
   maxLength,
   description,
 })
-const list = (items: Schema, maxItems: number, description: string): Schema => ({
+const list = (items: BodySchema, maxItems: number, description: string): BodySchema => ({
   type: 'array',
   items,
   maxItems,
   description,
 })
-const object = (properties: Readonly<Record<string, Schema>>, optional: readonly string[] = []): Schema => ({
+const object = (
+  properties: Readonly<Record<string, BodySchema>>,
+  optional: readonly string[] = [],
+): BodySchema => ({
   type: 'object',
   additionalProperties: false,
   properties,
@@ -104,7 +107,7 @@ export const supervisorSchemas = {
       ['reason'],
     ),
   }),
-} as const satisfies Readonly<Record<string, Schema>>
+} as const satisfies Readonly<Record<string, BodySchema>>
 
 /** Query parameters, all optional. */
 export const querySchemas = {

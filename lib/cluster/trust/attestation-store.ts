@@ -37,7 +37,7 @@ export interface AttestationStoreOptions {
   readonly saveDelayMs?: number
 }
 
-interface Entry {
+interface StoredAttestation {
   readonly attestation: Attestation
   expiryLogged: boolean
 }
@@ -55,7 +55,7 @@ export class AttestationStore implements AttestationRegistry, Service {
   readonly #maxEntries: number
   readonly #file: StateFile<Iterable<Uint8Array>>
   readonly #log: ThrottledLog
-  readonly #entries = new Map<PeerId, Entry>()
+  readonly #entries = new Map<PeerId, StoredAttestation>()
   readonly #ownerOfKey = new Map<string, PeerId>()
   /** Verified attestations by hash. Peers present the same attestation repeatedly. */
   readonly #checked = createLru<string, Attestation>(checkedCacheEntries)

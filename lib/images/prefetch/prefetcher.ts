@@ -41,7 +41,7 @@ export interface PrefetcherOptions extends JobSources {
   readonly log: Logger
 }
 
-interface Entry {
+interface PrefetchEntry {
   readonly job: PrefetchJob
   /** Set while no update needs the build. */
   unwantedMs?: number | undefined
@@ -54,7 +54,7 @@ interface Entry {
 export class Prefetcher {
   readonly tasks: FailingTasks
   readonly #options: PrefetcherOptions
-  readonly #entries = new Map<string, Entry>()
+  readonly #entries = new Map<string, PrefetchEntry>()
   readonly #changes = new SerialQueue()
   #running:
     | { readonly job: PrefetchJob; readonly stop: AbortController; readonly done: Promise<void> }
@@ -113,7 +113,11 @@ export class Prefetcher {
     })
   }
 
-  async #review(client: ContainerdClient, entry: Entry, wanted: WantedBuild | undefined): Promise<void> {
+  async #review(
+    client: ContainerdClient,
+    entry: PrefetchEntry,
+    wanted: WantedBuild | undefined,
+  ): Promise<void> {
     const { hasLeft, clock } = this.#options
     const { job } = entry
     job.wanted = wanted ?? job.wanted
@@ -200,7 +204,7 @@ export class Prefetcher {
     this.#running = { job: entry.job, stop, done }
   }
 
-  async #run(entry: Entry, stop: AbortController): Promise<void> {
+  async #run(entry: PrefetchEntry, stop: AbortController): Promise<void> {
     const { socket, isPulling, spareBytes, clock, log } = this.#options
     const { job } = entry
     const [client, { signal }] = [new ContainerdClient(socket), stop]

@@ -20,7 +20,7 @@ import { within } from '../../base/system/within.ts'
 export const maxPullDelayMs = 3000
 const maxPulls = 256
 
-interface Pull {
+interface RetentionProgress {
   waitedMs: number
   /** The layers whose requests need no further call. */
   readonly retained: Set<string>
@@ -42,7 +42,7 @@ export interface LayerRetentionOptions {
 export class LayerRetention {
   readonly #options: LayerRetentionOptions
   /** The latest pull from each `registry/repository`. */
-  readonly #pulls = new LRUCache<string, Pull>({ max: maxPulls })
+  readonly #pulls = new LRUCache<string, RetentionProgress>({ max: maxPulls })
   /** At most one entry for each stored manifest. */
   readonly #pending = new Map<Digest, 'retain' | 'release'>()
   readonly #stopped = new AbortController()
@@ -76,7 +76,7 @@ export class LayerRetention {
   }
 
   /** After the timeout, the call continues beside the pull. */
-  async #retainWith(blob: Digest, pull: Pull): Promise<void> {
+  async #retainWith(blob: Digest, pull: RetentionProgress): Promise<void> {
     const { clock } = this.#options
     const startedMs = clock.monotonicMs()
     const call = this.#call(async (references) => {

@@ -29,7 +29,7 @@ export interface ScannedImage {
   readonly isLikely?: true
 }
 
-type Fields = Readonly<Record<string, unknown>>
+type ObjectFields = Readonly<Record<string, unknown>>
 
 /** Returns the findings in order. An image can occur several times. */
 export function scanImages(value: unknown): readonly ScannedImage[] {
@@ -60,7 +60,7 @@ class ImageScanner {
     else if (isObject(value) && !ignoredKinds.has(value.kind)) this.#scanFields(value, field, isFreeForm)
   }
 
-  #scanFields(fields: Fields, parent: string, isFreeForm: boolean): void {
+  #scanFields(fields: ObjectFields, parent: string, isFreeForm: boolean): void {
     if (!isFreeForm && (parent === 'image' || 'tag' in fields)) this.#readParts(fields, parent)
     for (const [key, value] of Object.entries(fields)) {
       if (ignoredField.test(key)) continue
@@ -73,7 +73,7 @@ class ImageScanner {
     }
   }
 
-  #readImageField(owner: Fields, parent: string): void {
+  #readImageField(owner: ObjectFields, parent: string): void {
     const reference = isObject(owner.image) ? owner.image.reference : owner.image
     const image = typeof reference === 'string' ? reference.slice(0, 2048).trim() : ''
     if (image === '') return
@@ -87,7 +87,7 @@ class ImageScanner {
   }
 
   /** Reads the usual form in the values of a chart. */
-  #readParts({ registry, repository, name, image, tag, digest }: Fields, parent: string): void {
+  #readParts({ registry, repository, name, image, tag, digest }: ObjectFields, parent: string): void {
     const path = repository ?? (parent === 'image' && tag !== undefined ? name : undefined)
     // A Git repository has tags too, and its URL may contain credentials.
     if (typeof path === 'string' && image === undefined && (parent === 'image' || !imageProblem(path)))
@@ -127,7 +127,7 @@ const flagOf = (argument: unknown) =>
   typeof argument === 'string' && /^-[\w.-]{1,100}$/.test(argument) ? argument : undefined
 
 /** The name that describes a value: that of its environment variable or parameter, that of its list of images, or else its key. */
-function fieldOf(key: string, owner: Fields, parent: string): string {
+function fieldOf(key: string, owner: ObjectFields, parent: string): string {
   if (key === 'value' && typeof owner.name === 'string') return owner.name
   const isEntry = key === 'name' && parent === 'images'
   return isEntry && !Object.keys(owner).some((other) => /image|repository|tag|version/i.test(other))

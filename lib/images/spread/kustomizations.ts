@@ -5,7 +5,7 @@ import { isObject } from '../../base/core/is-object.ts'
 import { joinTexts } from './image-scanner.ts'
 import type { ManifestDocument } from './manifest-files.ts'
 
-type Fields = ManifestDocument['value']
+type KustomizationFields = ManifestDocument['value']
 
 /** These fields can change or add images. */
 const changingField = /^(?:images|imageTags|patches\w*|replacements|transformers|components|helmCharts)$/
@@ -21,9 +21,9 @@ export interface Kustomization {
   readonly hasUnknownScope: boolean
   readonly changesImages: boolean
   /** The entries of `images`. */
-  readonly rules: readonly Fields[]
+  readonly rules: readonly KustomizationFields[]
   /** Its other fields. */
-  readonly rest: Fields
+  readonly rest: KustomizationFields
 }
 
 /** Returns undefined unless the document is a kustomization. Flux has the same fields in `spec`. */

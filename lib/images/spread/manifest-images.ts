@@ -28,7 +28,7 @@ export interface ScanOptions {
   readonly includeSkipped?: boolean | undefined
 }
 
-type Finding = FoundImage & ScannedImage
+type ImageFinding = FoundImage & ScannedImage
 
 /** Finds the images of containers, image volumes and the `image` fields of custom resources, in order and without duplicates. */
 export function manifestImages(
@@ -61,9 +61,9 @@ export function manifestImages(
 }
 
 /** Keeps the first of the most certain findings of each image. */
-function distinct(findings: readonly Finding[]): Finding[] {
-  const certainty = ({ reason, isLikely }: Finding) => (reason === undefined ? 2 : isLikely ? 1 : 0)
-  const best = new Map<string, Finding>()
+function distinct(findings: readonly ImageFinding[]): ImageFinding[] {
+  const certainty = ({ reason, isLikely }: ImageFinding) => (reason === undefined ? 2 : isLikely ? 1 : 0)
+  const best = new Map<string, ImageFinding>()
   for (const found of findings) {
     const earlier = best.get(found.image)
     if (earlier === undefined || certainty(found) > certainty(earlier)) best.set(found.image, found)
@@ -72,7 +72,7 @@ function distinct(findings: readonly Finding[]): Finding[] {
 }
 
 /** Adds the names that kustomizations give an image, and skips it if none keeps it. Kustomize changes only `image` fields. */
-function withReplacements(found: Finding, file: string, all: readonly Kustomization[]): Finding[] {
+function withReplacements(found: ImageFinding, file: string, all: readonly Kustomization[]): ImageFinding[] {
   if (found.isLikely || all.length === 0) return [found]
   const names = deployedNames(found.image, file, all)
   const isKept = names.delete(found.image)

@@ -49,7 +49,7 @@ export interface NodeSpreadOptions
 /** Connects the pre-pull service to this node's store, mirror and keys. */
 export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
   const { settings, credentials, network, transfers, clock, metrics } = options
-  const content = new ImageContent()
+  const content = new SpreadContent()
   return createSpreadService({
     credentials,
     clock,
@@ -166,7 +166,7 @@ async function openPuller({ config }: NodeSettings, own: ImagePuller): Promise<I
 }
 
 /** Measures how many bytes of an image are in a store. */
-class ImageContent {
+class SpreadContent {
   readonly #known = new LRUCache<Digest, readonly ImagePart[]>({ max: 64 })
   #reader: { readonly store: ContentStore; readonly reader: BlobReader } | undefined
 

@@ -19,7 +19,7 @@ export interface ManifestStore {
   readonly checkPull: (manifest: BlobName) => PullCheck
 }
 
-interface Entry extends BlobName {
+interface PulledManifest extends BlobName {
   /** Whether the store had only indexes above it at the time of its request. */
   readonly isValidated: Promise<boolean>
   /** Set before `isValidated` resolves. The manifests of an index share its check. */
@@ -33,7 +33,7 @@ interface Entry extends BlobName {
  * pull, and it stores each manifest before it requests the layers.
  */
 export class PulledManifests {
-  readonly #entries = createLru<string, Entry>(maxManifests)
+  readonly #entries = createLru<string, PulledManifest>(maxManifests)
   readonly #store: ManifestStore
 
   constructor(store: ManifestStore) {
@@ -41,7 +41,7 @@ export class PulledManifests {
   }
 
   requested(manifest: BlobName): void {
-    const entry: Entry = {
+    const entry: PulledManifest = {
       ...manifest,
       blobs: this.#entries.get(manifestKey(manifest))?.blobs,
       isValidated: this.#store
@@ -71,9 +71,9 @@ export class PulledManifests {
     const own = this.#of(registry).filter((entry) => entry.repository === repository)
     await Promise.all(own.map((entry) => this.#read(entry)))
     // A registry does not validate a manifest that was pushed as a blob of another.
-    const isNested = (entry: Entry) => own.some(({ blobs }) => blobs?.has(entry.digest))
+    const isNested = (entry: PulledManifest) => own.some(({ blobs }) => blobs?.has(entry.digest))
     const listing = own.filter((entry) => entry.blobs?.get(digest) === 'layer' && !isNested(entry))
-    const counts = async (entry: Entry) => (await entry.isValidated) && entry.check?.isPrivate()
+    const counts = async (entry: PulledManifest) => (await entry.isValidated) && entry.check?.isPrivate()
     const isListed = (await Promise.all(listing.map(counts))).includes(true)
     // A request does not name its manifest, so it may belong to any of them.
     return isListed && !listing.some(({ check }) => check?.isServed())
@@ -99,12 +99,12 @@ export class PulledManifests {
     return true
   }
 
-  #of(registry: string): Entry[] {
+  #of(registry: string): PulledManifest[] {
     return [...this.#entries.values()].filter((entry) => entry.registry === registry)
   }
 
   /** Reads queue up, because an earlier one may have begun before the manifest was stored. */
-  #read(entry: Entry): Promise<void> | undefined {
+  #read(entry: PulledManifest): Promise<void> | undefined {
     if (entry.blobs !== undefined) return undefined
     entry.reading = Promise.resolve(entry.reading).then(async () => {
       const bytes = entry.blobs ? undefined : await this.#store.readLocal(entry.digest).catch(() => undefined)

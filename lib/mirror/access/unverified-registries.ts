@@ -8,7 +8,7 @@ const maxRegistries = 1_024
 const reportMs = 3_600_000
 const recheckMs = 60_000
 
-interface Entry {
+interface UnverifiedEntry {
   readonly image: ManifestName
   readonly problem: string | undefined
   readonly atMs: number
@@ -25,7 +25,7 @@ export interface UnverifiedRegistry {
 /** The registries whose images count as private because Starling gets no verdict from them. */
 export class UnverifiedRegistries {
   readonly #clock: Clock
-  readonly #entries = createLru<string, Entry>(maxRegistries)
+  readonly #entries = createLru<string, UnverifiedEntry>(maxRegistries)
   readonly #evidence: Evidence
 
   constructor(clock: Clock, evidence: Evidence) {
@@ -67,7 +67,7 @@ export class UnverifiedRegistries {
     return due?.image
   }
 
-  #current(): Entry[] {
+  #current(): UnverifiedEntry[] {
     const sinceMs = this.#clock.monotonicMs() - reportMs
     // These registries are persistent, and due for a request after a restart.
     for (const [registry, image] of this.#evidence.upForContainerd)

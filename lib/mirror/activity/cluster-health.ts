@@ -13,7 +13,7 @@ import { clusterUpstreams } from './upstream-reports.ts'
 const worstFirst = ['error', 'unknown', 'warning', 'healthy'] as const
 const listOrder = [...worstFirst, 'left']
 
-type Findings = Pick<
+type HealthFindings = Pick<
   NodeHealthView,
   'health' | 'unknownReason' | 'configRevision' | 'kept' | 'problems' | 'omittedCodes' | 'traffic'
 >
@@ -130,14 +130,14 @@ function absentNodes({
 function peerEntry(
   { name, peerId, version, zone }: NodeIdentity,
   state: MemberState,
-  findings: Findings,
+  findings: HealthFindings,
 ): NodeHealthView {
   return { name, peerId, version, zone, self: false, state, ...findings }
 }
 
-const left: Findings = { health: 'left', problems: [], traffic: null }
+const left: HealthFindings = { health: 'left', problems: [], traffic: null }
 
-function unknown(unknownReason: NonNullable<Findings['unknownReason']>): Findings {
+function unknown(unknownReason: NonNullable<HealthFindings['unknownReason']>): HealthFindings {
   return { health: 'unknown', unknownReason, problems: [], traffic: null }
 }
 
@@ -159,7 +159,7 @@ function findingsOf(
   { name, version }: NodeIdentity,
   load: NodeLoad | undefined,
   ignoredCodes: readonly string[],
-): Findings {
+): HealthFindings {
   if (load?.health === undefined) return unknown(load === undefined ? 'no-response' : 'unsupported')
   const { problems: listed, problemCodes = 0, upstreams = [] } = load.health
   const problems = listed

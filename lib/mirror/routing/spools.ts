@@ -27,7 +27,7 @@ export interface SpoolsOptions {
   readonly metrics: Metrics
 }
 
-interface Entry {
+interface SpoolEntry {
   readonly pull: Pull
   readonly state: SpoolState
   readonly file: SpoolFile
@@ -39,7 +39,7 @@ interface Entry {
 /** Owns this node's spools, and deletes each one once containerd has stored or cancelled its layer. */
 export class Spools implements Service {
   readonly #options: SpoolsOptions
-  readonly #entries = new Map<Digest, Entry>()
+  readonly #entries = new Map<Digest, SpoolEntry>()
   #timer: NodeJS.Timeout | undefined
   #isStopped = false
 

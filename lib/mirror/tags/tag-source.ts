@@ -36,7 +36,7 @@ export interface KnownTag extends TagName {
 }
 
 /** The recent pulls of one tag on this node. */
-interface Attempt {
+interface DelegatedPull {
   readonly registry: string
   readonly repository: string
   readonly digest: Digest
@@ -54,7 +54,7 @@ interface Attempt {
  */
 export class TagSource {
   readonly #options: TagSourceOptions
-  readonly #attempts: LRUCache<string, Attempt>
+  readonly #attempts: LRUCache<string, DelegatedPull>
 
   constructor(options: TagSourceOptions) {
     this.#options = options
@@ -83,7 +83,7 @@ export class TagSource {
   }
 
   /** @param needsMissingPart an earlier pull requested a part that no node holds, so peers alone cannot finish this one */
-  #usesRegistry(attempt: Attempt, result: AnonymousProbeResult, needsMissingPart: boolean): boolean {
+  #usesRegistry(attempt: DelegatedPull, result: AnonymousProbeResult, needsMissingPart: boolean): boolean {
     const nowMs = this.#options.clock.monotonicMs()
     switch (result) {
       case 'given':
@@ -124,7 +124,11 @@ export class TagSource {
       if (unserved.size > 0) for (const { digest } of blobs) unserved.delete(digest)
   }
 
-  #attemptOf(name: string, { registry, repository, digest }: KnownTag, parts: readonly Digest[]): Attempt {
+  #attemptOf(
+    name: string,
+    { registry, repository, digest }: KnownTag,
+    parts: readonly Digest[],
+  ): DelegatedPull {
     const known = this.#attempts.get(name)
     const fresh = { registry, repository, digest, parts: new Set(parts), unserved: new Set<Digest>() }
     const attempt = known?.digest === digest ? known : fresh

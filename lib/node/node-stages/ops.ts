@@ -9,7 +9,7 @@ import { createNodeView } from '../status/create-view.ts'
 import type { NodeContext } from './context.ts'
 import type { NodeParts } from './mirror.ts'
 
-interface Progress {
+interface StartProgress {
   readonly startedMs: number
   readonly isStarting: () => boolean
 }
@@ -18,7 +18,7 @@ interface Progress {
 export function createView(
   { common, options, exporter, late, network }: NodeContext,
   parts: NodeParts & { readonly mirror: Mirror },
-  { startedMs, isStarting }: Progress,
+  { startedMs, isStarting }: StartProgress,
 ): NodeView {
   const { clusterImports, pod, agent, server, issued } = parts
   const view = createNodeView({

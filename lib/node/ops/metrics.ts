@@ -7,7 +7,7 @@ import { registerProcessMetrics } from './process-metrics.ts'
 import { createSpegelMetrics, type SpegelMetrics } from './spegel-metrics.ts'
 import { createTrafficMetrics, type TrafficMetrics } from './traffic-metrics.ts'
 
-type Labels = Readonly<Record<string, string>>
+type LabelValues = Readonly<Record<string, string>>
 
 /** Maximum label combinations per metric. Further ones are recorded under `other`. */
 const maxSeries = 500
@@ -33,13 +33,13 @@ export interface NodeMetrics {
   text(): Promise<string>
 }
 
-interface Entry {
+interface MetricEntry {
   readonly spec: MetricSpec
   readonly series: Set<string>
-  record(value: number, labels: Labels): void
+  record(value: number, labels: LabelValues): void
 }
 
-function createEntry(name: string, spec: MetricSpec, registry: Registry): Entry {
+function createEntry(name: string, spec: MetricSpec, registry: Registry): MetricEntry {
   const base = { name, help: spec.help, labelNames: [...spec.labels], registers: [registry] }
   const series = new Set<string>()
   if (spec.type === 'counter') {
@@ -56,7 +56,7 @@ function createEntry(name: string, spec: MetricSpec, registry: Registry): Entry 
 
 export function createMetrics(options: MetricsOptions = {}): NodeMetrics {
   const registry = new Registry()
-  const entries = new Map<string, Entry>()
+  const entries = new Map<string, MetricEntry>()
   const warned = new Set<string>()
   for (const [name, spec] of Object.entries(options.table ?? metricTable)) {
     entries.set(name, createEntry(name, spec, registry))
@@ -70,7 +70,7 @@ export function createMetrics(options: MetricsOptions = {}): NodeMetrics {
     options.log?.error({ metric: name, problem }, 'dropped an invalid metric update')
   }
 
-  function record(name: MetricName, type: MetricSpec['type'], value: number, labels: Labels): void {
+  function record(name: MetricName, type: MetricSpec['type'], value: number, labels: LabelValues): void {
     const entry = entries.get(name)
     const problem =
       entry === undefined ? 'it is not in the table' : problemOf(entry.spec, type, value, labels)
@@ -106,7 +106,7 @@ function problemOf(
   spec: MetricSpec,
   type: MetricSpec['type'],
   value: number,
-  labels: Labels,
+  labels: LabelValues,
 ): string | undefined {
   if (spec.type !== type) return `it is a ${spec.type}, not a ${type}`
   const names = Object.keys(labels)
@@ -119,7 +119,7 @@ function problemOf(
 }
 
 /** Replaces new label values with `other` at the series limit, so that peer-supplied names cannot exhaust memory. */
-function bounded(entry: Entry, labels: Labels): Labels {
+function bounded(entry: MetricEntry, labels: LabelValues): LabelValues {
   if (entry.spec.labels.length === 0) return labels
   const key = JSON.stringify(entry.spec.labels.map((label) => labels[label]))
   if (entry.series.has(key)) return labels

@@ -52,7 +52,7 @@ export interface Conclusion {
 }
 
 /** The predicted outcome if the registry is available. `needs` explains why the pull would fail without the registry. */
-interface Plan extends Conclusion {
+interface PullPlan extends Conclusion {
   readonly needs?: string
   /** How such a pull can succeed without the registry. */
   readonly alternative?: string
@@ -97,7 +97,7 @@ export function conclude(facts: PullFacts): Conclusion {
   }
 }
 
-function planOf(facts: PullFacts): Plan {
+function planOf(facts: PullFacts): PullPlan {
   const [rule, tag] = [stepOf(facts, 'rule'), stepOf(facts, 'tag')]
   const registry = facts.reference?.registry
   if (registry !== undefined && !isShareable(registry))
@@ -135,10 +135,10 @@ function planOf(facts: PullFacts): Plan {
 function authorizedPlan(
   { reference }: PullFacts,
   { response, isHeld, fix, mirror }: Authorization,
-  plan: Plan,
-): Plan {
+  plan: PullPlan,
+): PullPlan {
   const registry = reference?.registry
-  const result = (outcome: ExplainOutcome, verdict: string): Plan => ({
+  const result = (outcome: ExplainOutcome, verdict: string): PullPlan => ({
     ...(isHeld ? { needs: 'the image counts as private' } : plan),
     outcome,
     verdict,
@@ -182,10 +182,10 @@ function authorizedPlan(
   }
 }
 
-function contentPlan(facts: PullFacts): Plan {
+function contentPlan(facts: PullFacts): PullPlan {
   const { reference, found, content } = facts
   const alternative = 'import an archive of the image, which makes it public to every pod'
-  const fromRegistry = (needs: string): Plan => ({
+  const fromRegistry = (needs: string): PullPlan => ({
     outcome: 'registry',
     verdict: `a pull here comes from the registry, because ${needs}`,
     needs,

@@ -18,7 +18,7 @@ import { sharingFix } from './sharing-fix.ts'
 import type { StatusSources } from './status-sources.ts'
 
 type Outlook = NonNullable<ImageView['withoutRegistry']>
-type Sources = Pick<StatusSources, 'settings' | 'mirror' | 'clock'>
+type OutlookSources = Pick<StatusSources, 'settings' | 'mirror' | 'clock'>
 type ImageViews = Pick<NodeView, 'images' | 'listImages'>
 
 /** A listing waits this long for the holders' evidence and manifests. The next listing continues with the remaining images. */
@@ -62,7 +62,7 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
  * sent yet. It sends no request to a registry. In a list of over `maxTracked` images, it does not query the holders of a kept build that
  * no longer runs, so that build's outlook may need a search.
  */
-export function withOutageOutlook(views: ImageViews, sources: Sources): ImageViews {
+export function withOutageOutlook(views: ImageViews, sources: OutlookSources): ImageViews {
   const { mirror, settings, clock } = sources
   const learnedMs = createLru<string, number>(maxTracked)
   const parts = new PullParts(clock)
@@ -174,14 +174,14 @@ export function withOutageOutlook(views: ImageViews, sources: Sources): ImageVie
 
 const isExamined = ({ kept, running }: ImageView, total: number) => !isLongList(total) || running || !kept
 
-const hasSecondEntry = ({ registry }: HeldImage, { settings }: Sources) =>
+const hasSecondEntry = ({ registry }: HeldImage, { settings }: OutlookSources) =>
   settings.current().access?.hasSecondEntry?.(registry) === true
 
 /** Only the second entry serves an image to its namespaces. */
 function accessInOutage(
   image: HeldImage,
   { imageAccess: { images }, tags: { namespaces } }: PeerNetwork,
-  sources: Sources,
+  sources: OutlookSources,
 ) {
   return hasSecondEntry(image, sources) ? namespaces.inOutage(image) : images.accessOf(image, 'down')
 }
@@ -202,7 +202,7 @@ function heldImageOf({ registry, repository, tag, digest }: ImageView): HeldImag
 function obstacleOf(
   { registry, repository, tag, digest, wholeCount }: ImageView,
   network: PeerNetwork,
-  sources: Sources,
+  sources: OutlookSources,
 ): Outlook['reason'] | undefined {
   const {
     catalog,

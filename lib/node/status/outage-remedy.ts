@@ -6,7 +6,7 @@ import { missingLayersFix } from '../../base/core/repair.ts'
 import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 
-interface Facts {
+interface RemedyFacts {
   readonly reference: string
   readonly hasSecondEntry: boolean
   /** See `PullParts.isUnserved`. */
@@ -19,7 +19,7 @@ interface Facts {
 export function remedyOf(
   reason: NonNullable<ImageView['withoutRegistry']>['reason'],
   config: NodeConfig,
-  { reference, hasSecondEntry, isUnserved, problem }: Facts,
+  { reference, hasSecondEntry, isUnserved, problem }: RemedyFacts,
 ): string {
   switch (reason) {
     case 'import-not-shared':

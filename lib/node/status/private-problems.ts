@@ -11,7 +11,7 @@ import { resolveConfig, unrestrictedAccess } from '../../base/core/resolved-conf
 import { someOf } from '../../base/core/some-of.ts'
 import type { ImageAccessService } from '../../mirror/access/service.ts'
 
-interface Settings {
+interface PrivateSettings {
   readonly config: NodeConfig
   readonly mirrors: MirrorSet
 }
@@ -33,7 +33,7 @@ const found = (reason: PrivateProblem['reason'], finding: string, fix?: string):
 
 /** Lists the misconfigurations that expose private images or keep Starling from classifying images. */
 export function privateProblems(
-  { config, mirrors }: Settings,
+  { config, mirrors }: PrivateSettings,
   network: Network | undefined,
   upstreams: readonly UpstreamView[] = [],
 ): Misconfiguration[] {

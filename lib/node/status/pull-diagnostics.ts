@@ -19,7 +19,7 @@ const maxPulls = 64
 const minPulls = 2
 
 /** A CRI pull of a new image from a mirrored registry. */
-interface Pull {
+interface FinishedPull {
   readonly registry: string
   readonly repository: string
   /** The key of the image's digest name. */
@@ -52,7 +52,7 @@ export class PullDiagnostics {
    * pulls thus count once, because they may all have begun before Starling wrote hosts.toml.
    */
   readonly #storedSinceBypass: LRUCache<string, true>
-  readonly #pulls = new LRUCache<Digest, Pull>({ max: maxPulls })
+  readonly #pulls = new LRUCache<Digest, FinishedPull>({ max: maxPulls })
   #connectedMs: number | undefined
   #hasSnapshot = false
 
@@ -128,7 +128,7 @@ export class PullDiagnostics {
    * Whether the image still exists and came from CRI. `#record` cannot decide this, because the labels and names that
    * identify other clients appear later.
    */
-  #isFromCri({ key }: Pull): boolean {
+  #isFromCri({ key }: FinishedPull): boolean {
     const image = this.#store.images.get(key)
     if (image === undefined || image.imported === true) return false
     // Talos pulls without the mirror, drops the layers and names the image by its target. CRI uses the config's digest.
@@ -171,15 +171,15 @@ export class PullDiagnostics {
   }
 }
 
-const namesOf = (pulls: readonly Pull[]) =>
+const namesOf = (pulls: readonly FinishedPull[]) =>
   someOf([...new Set(pulls.map(({ registry, repository }) => `${registry}/${repository}`))], 3)
 
-function bypassLine(pulls: readonly Pull[]): CheckLine {
+function bypassLine(pulls: readonly FinishedPull[]): CheckLine {
   const detail = `${pulls.length} images were pulled without a request to it (${namesOf(pulls)}); list this mirror first in containerd's configuration for these registries, or remove them from mirrors`
   return { what: 'recent pulls', ...warning('MIRROR_BYPASSED', detail, mirrorBypassed) }
 }
 
-function missingLayersLine(pulls: readonly Pull[], retainsLayers = false): CheckLine {
+function missingLayersLine(pulls: readonly FinishedPull[], retainsLayers = false): CheckLine {
   const cause = retainsLayers
     ? "retainLayers covers only the pulls that reach the mirror, and not a snapshotter's own downloads"
     : 'containerd probably runs with discard_unpacked_layers = true'

@@ -8,7 +8,7 @@ import { type ContainerdClient, ignoring, isNotFound } from './client.ts'
 import { collectGarbage, labelBlob } from './image-writer.ts'
 import { findMasked, maskBytes, maskLabel } from './masked-blobs.ts'
 
-type Place = Parameters<typeof writeBlob>[1]
+type WriteTarget = Parameters<typeof writeBlob>[1]
 
 /** With one suffix, two copies that are written concurrently still share their common layers. */
 const suffix = randomBytes(maskBytes)
@@ -16,7 +16,7 @@ const suffix = randomBytes(maskBytes)
 /** A conversion needs extra space for one layer and this much. Each collection scans the complete store, so small blobs share one. */
 const maxGarbageBytes = 4 * 2 ** 20
 
-const resourceOf = ({ lease }: Place, id: Digest) => ({
+const resourceOf = ({ lease }: WriteTarget, id: Digest) => ({
   id: lease,
   resource: { id, type: 'content' } as const,
 })
@@ -69,14 +69,14 @@ export async function holdBlobs(
   }
 }
 
-async function holdPlain(client: ContainerdClient, place: Place, blob: KeptBlob): Promise<Digest> {
+async function holdPlain(client: ContainerdClient, place: WriteTarget, blob: KeptBlob): Promise<Digest> {
   if (!blob.isLocal || !(await shareBlob(client, place, blob))) await writeBlob(client, place, blob.read())
   return blob.digest
 }
 
 async function holdMasked(
   client: ContainerdClient,
-  place: Place,
+  place: WriteTarget,
   blob: KeptBlob,
   storedAs: Digest | undefined,
 ): Promise<Digest> {

@@ -199,7 +199,7 @@ export function withoutStaged<T extends BuildSpread>(
   }
 }
 
-interface Candidate extends SurveyedNode {
+interface PlacementCandidate extends SurveyedNode {
   readonly budget: DiskBudget
 }
 
@@ -232,7 +232,7 @@ export function placeBuilds(
 function placeBuild(
   build: Build,
   { blobs, tagged }: BuildSpread,
-  nodes: readonly Candidate[],
+  nodes: readonly PlacementCandidate[],
   { staged, copies: required }: PlacementTerms,
 ): string[] {
   const { name, digest, platforms, copies, maxDiskPercent } = build
@@ -247,12 +247,13 @@ function placeBuild(
       },
     )
   }
-  const pinsName = ({ entries, pinned }: Candidate) =>
+  const pinsName = ({ entries, pinned }: PlacementCandidate) =>
     entries.some((one) => isBuild(one) && one.name === name && pinned.includes(one.digest))
-  const isUpdate = (node: Candidate) => natives.has(node) && (tagged.includes(node.name) || pinsName(node))
-  const fits = (node: Candidate) =>
+  const isUpdate = (node: PlacementCandidate) =>
+    natives.has(node) && (tagged.includes(node.name) || pinsName(node))
+  const fits = (node: PlacementCandidate) =>
     node.pinned.includes(digest) || node.budget.fits(build, blobs, isUpdate(node))
-  const rankOf = (node: Candidate) =>
+  const rankOf = (node: PlacementCandidate) =>
     [isUpdate(node), pinsName(node), node.name === staged, node.pinned.includes(digest)].lastIndexOf(true)
   const ranked = nodes.filter(fits).map((node) => ({
     node,
@@ -261,7 +262,7 @@ function placeBuild(
   }))
   const compare = (a: (typeof ranked)[number], b: typeof a) => a.rank - b.rank || a.leftBytes - b.leftBytes
   // Equal nodes get the same preference, so that the name decides between them.
-  const preferences = new Map<Candidate, number>()
+  const preferences = new Map<PlacementCandidate, number>()
   let preference = 0
   for (const [index, one] of ranked.sort(compare).entries()) {
     preference += Math.sign(compare(one, ranked[index - 1] ?? one))

@@ -51,10 +51,10 @@ interface NodeState {
   bytesAtMs: number
   bytesPerSecond: number
   /** The cached state, valid while `version` is current. Thousands of nodes are evaluated several times a second. */
-  known: { readonly version: number; readonly state: NodeView['state'] } | undefined
+  known: { readonly version: number; readonly state: SpreadNode['state'] } | undefined
 }
 
-type NodeView = SpreadView['nodes'][number]
+type SpreadNode = SpreadView['nodes'][number]
 
 /**
  * Assigns images to nodes so that all get the same digests. One node, the lead, resolves a tag by pulling it. The others pull
@@ -223,14 +223,14 @@ export class SpreadScheduler {
     return !image.isConfirmed && image.lead === undefined && image.failed.has(peerId)
   }
 
-  #stateOf(node: NodeState): NodeView['state'] {
+  #stateOf(node: NodeState): SpreadNode['state'] {
     if (node.known?.version !== this.#version) {
       node.known = { version: this.#version, state: this.#computeState(node) }
     }
     return node.known.state
   }
 
-  #computeState(node: NodeState): NodeView['state'] {
+  #computeState(node: NodeState): SpreadNode['state'] {
     const { hasStarted, refusal, reports, member } = node
     if (refusal !== undefined) return 'failed'
     const states = [...this.#images.values()].map((image) =>
@@ -244,7 +244,7 @@ export class SpreadScheduler {
     return hasStarted ? 'pulling' : 'waiting'
   }
 
-  #viewOf(node: NodeState): NodeView {
+  #viewOf(node: NodeState): SpreadNode {
     const { member, reports, bytesPerSecond } = node
     const state = this.#stateOf(node)
     const all = [...reports.values()]

@@ -36,7 +36,7 @@ export interface QueuedDownload {
   readonly isEmpty?: boolean
 }
 
-interface Requeue {
+interface RequeueState {
   readonly attempt: number
   readonly count: number
   readonly atMs: number
@@ -47,7 +47,7 @@ interface Requeue {
 
 /** The requests that this node has sent to the back of containerd's queue. */
 export class DownloadQueue {
-  readonly #requeues = new Map<string, Requeue>()
+  readonly #requeues = new Map<string, RequeueState>()
   readonly #maxSize: number
 
   constructor(maxSize: number) {
@@ -105,12 +105,12 @@ export class DownloadQueue {
     for (const requeue of this.#requeues.values()) if (requeue.atMs >= sinceMs) requeue.mayWait = false
   }
 
-  #record(key: FlightKey, requeue: Requeue): void {
+  #record(key: FlightKey, requeue: RequeueState): void {
     this.#requeues.delete(keyText(key))
     evictOldest(this.#requeues.set(keyText(key), requeue), this.#maxSize)
   }
 
-  #find(key: FlightKey, { attempt }: QueuedDownload): Requeue | undefined {
+  #find(key: FlightKey, { attempt }: QueuedDownload): RequeueState | undefined {
     const known = this.#requeues.get(keyText(key))
     return known !== undefined && known.attempt >= attempt ? known : undefined
   }

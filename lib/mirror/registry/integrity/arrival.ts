@@ -14,7 +14,7 @@ import { arrivalStamp, BlockSums, blockSizeBytes, type LocalMap, LocalMapBuilder
 type Job = Pick<CheckJob, 'digest' | 'body' | 'signal'>
 
 /** The hash of a blob up to `offset`. Only one transfer uses it at a time. */
-interface Progress {
+interface HashProgress {
   readonly builder: LocalMapBuilder
   offset: number
   isFinished: boolean
@@ -32,7 +32,7 @@ const isWhole = (body: BodySpan) => body.start === 0 && isTail(body)
  */
 export class Arrivals {
   readonly #keep: (local: LocalMap) => void
-  readonly #interrupted = createLru<Digest, Progress>(maxInterrupted)
+  readonly #interrupted = createLru<Digest, HashProgress>(maxInterrupted)
 
   /** @param keep receives the checksums of data that matched its digest */
   constructor(keep: (local: LocalMap) => void) {
@@ -73,7 +73,7 @@ export class Arrivals {
     return observe(check, this.#advance(job, progress))
   }
 
-  #advance({ digest, body, signal }: Job, progress: Progress) {
+  #advance({ digest, body, signal }: Job, progress: HashProgress) {
     const setAside = () => {
       if (!progress.isFinished) this.#interrupted.set(digest, progress)
     }

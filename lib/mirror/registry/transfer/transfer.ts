@@ -14,7 +14,7 @@ import {
 } from './transfer-check.ts'
 import type { BodySink, RunningDeps, TransferDeps, TransferJob, TransferResult } from './transfer-job.ts'
 
-type Outcome = TransferResult['outcome']
+type TransferOutcome = TransferResult['outcome']
 
 /**
  * Fetches one body from its holders, verifies it and writes it to `sink`. `BodyReader` selects holders and fails over,
@@ -90,7 +90,7 @@ class Transfer {
       else this.#stop.abort(ended)
     }
     let cancelTimer = scheduler.after(this.#deadline.remainingMs(now()), checkDeadline)
-    let outcome: Outcome | 'again' = 'again'
+    let outcome: TransferOutcome | 'again' = 'again'
     while (outcome === 'again') outcome = await this.#try()
     isOver = true
     signal.removeEventListener('abort', cancel)
@@ -102,7 +102,7 @@ class Transfer {
   }
 
   /** Returns `again` if nothing was sent and other holders may have another size or other data. */
-  async #try(): Promise<Outcome | 'again'> {
+  async #try(): Promise<TransferOutcome | 'again'> {
     const { digest, path, candidates, signal } = this.#job
     const over = new AbortController()
     try {

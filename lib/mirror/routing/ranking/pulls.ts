@@ -14,14 +14,14 @@ const maxPulls = 64
 const maxManifests = 32
 const maxBlobs = 512
 
-type ImageName = Omit<BlobName, 'digest'>
+type PulledRepository = Omit<BlobName, 'digest'>
 
 /**
  * Everything that is valid only during one pull. A new pull gets a new record. Invariants: each flag only changes from false to true,
  * and `manifests` and `foreign` only grow. `total` restarts after a pause or a move to the registry, so it is not the pull's size.
  */
 export class Pull {
-  readonly name: ImageName
+  readonly name: PulledRepository
   /** Negative infinity if this node has not seen the pull's first request. */
   readonly beganMs: number
   /** Present if the registry has resolved the pull's tag. A request for a blob then shows that the registry works. */
@@ -58,7 +58,7 @@ export class Pull {
   hasPaused = false
   bypassedUntilMs = Number.NEGATIVE_INFINITY
 
-  constructor({ registry, repository }: ImageName, beganMs: number, start?: PullStart, root?: Digest) {
+  constructor({ registry, repository }: PulledRepository, beganMs: number, start?: PullStart, root?: Digest) {
     this.name = { registry, repository }
     this.beganMs = beganMs
     this.start = start
@@ -152,7 +152,7 @@ export class Pulls {
   #all: Pull[] = []
 
   /** Containerd resolves an image. */
-  begin(name: ImageName, beganMs: number, start?: PullStart, root?: Digest): Pull {
+  begin(name: PulledRepository, beganMs: number, start?: PullStart, root?: Digest): Pull {
     const pull = new Pull(name, beganMs, start, root)
     // A long pull outlasts any number of short ones.
     const idlest = this.#all.length < maxPulls ? undefined : this.#all.reduce(lessRecent)
@@ -208,7 +208,7 @@ export class Pulls {
     return belowRoot.length > 1 || this.#named(pull.name).some(isConcurrent)
   }
 
-  #named({ registry, repository }: ImageName): Pull[] {
+  #named({ registry, repository }: PulledRepository): Pull[] {
     return this.#all.filter(({ name }) => name.repository === repository && name.registry === registry)
   }
 

@@ -9,7 +9,7 @@ import type { Suspect } from './zone-rates.ts'
 
 const infinite = Number.POSITIVE_INFINITY
 
-type Evidence = RateEvidence & Pick<Suspect, 'kind'>
+type SuspectRates = RateEvidence & Pick<Suspect, 'kind'>
 
 /** How a transfer's source compares with its alternatives. `rules.ts` draws the conclusions. */
 export interface RateFacts extends Pick<Suspect, 'kind'> {
@@ -59,7 +59,7 @@ function evidenceOf(
   { progress, pull, parent, timeoutMs, distanceMs }: Situation,
   { peers, remainingBytes }: Knowledge,
   nowMs: number,
-): Evidence | undefined {
+): SuspectRates | undefined {
   if (parent?.bottleneck === 'elsewhere') return undefined
   const { meter, sharers, uploadRate } = peers.of(progress.peerId)
   const common = { remainingBytes, minWindowMs: timeoutMs + sourcePolicy.slowStartRoundTrips * distanceMs }
@@ -88,7 +88,7 @@ function usefulRate(leaderRate: number, pull: Pull, remainingBytes: number, nowM
 function compare(
   { progress: { peerId }, pull, parent, isOverloaded, distanceMs }: Situation,
   { zoneOf, peers }: Knowledge,
-  evidence: Evidence,
+  evidence: SuspectRates,
   breakEven: number,
   totalRate: number,
   nowMs: number,

@@ -58,8 +58,8 @@ export interface RuleResult {
   readonly comparison?: Comparison
 }
 
-type Outcome = RuleResult | false | undefined
-type Rule = (facts: Facts) => Outcome | Promise<Outcome>
+type RuleOutcome = RuleResult | false | undefined
+type Rule = (facts: Facts) => RuleOutcome | Promise<RuleOutcome>
 
 const leave = (reason: LeaveReason): RuleResult => ({ decision: { action: 'leave', reason } })
 const release = (reason: LeaveReason): RuleResult => ({ decision: { action: 'release', reason } })

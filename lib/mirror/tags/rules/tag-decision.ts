@@ -47,7 +47,7 @@ export type TagDecision = { readonly detail: string } & (
   | { readonly basis: 'registry' | 'import' | 'unchecked' | 'cluster' }
 )
 
-type FailedCheck = Exclude<TagCheck, { state: 'served' | 'no-upstream' }>
+type FailedTagCheck = Exclude<TagCheck, { state: 'served' | 'no-upstream' }>
 
 const unchecked = (why: string): TagDecision => ({
   basis: 'unchecked',
@@ -88,7 +88,7 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
 }
 
 /** Without a second entry, Starling never learns containerd's result, so its own request stands in for it. */
-function predictsFailure(check: FailedCheck, { publicBy, isRetry = false }: TagFacts): boolean {
+function predictsFailure(check: FailedTagCheck, { publicBy, isRetry = false }: TagFacts): boolean {
   switch (check.state) {
     case 'down':
       return true
@@ -102,7 +102,7 @@ function predictsFailure(check: FailedCheck, { publicBy, isRetry = false }: TagF
   }
 }
 
-function problemOf(registry: string, check: FailedCheck): string {
+function problemOf(registry: string, check: FailedTagCheck): string {
   if ('page' in check) return pageProblem(registry)
   if ('problem' in check) return check.problem
   return `${check.mirror ?? registry} ${check.state === 'refused' ? 'refuses anonymous requests' : 'does not have the tag'}`

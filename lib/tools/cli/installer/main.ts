@@ -18,7 +18,7 @@ interface Options extends InstallerOptions {
   readonly dryRun?: 'server' | 'client'
 }
 
-interface PlanOptions extends InstallerOptions {
+interface PlanFlags extends InstallerOptions {
   readonly dryRun?: true
 }
 
@@ -148,7 +148,7 @@ function addUninstall(program: Command, context: CliContext): void {
     "Remove Starling's Helm release, and restore hosts.toml on every node. The cluster's keys and pinned imports stay.",
   )
     .option('--dry-run', 'stop after the plan')
-    .action(async (kubectlOptions: readonly string[], options: PlanOptions) => {
+    .action(async (kubectlOptions: readonly string[], options: PlanFlags) => {
       const { runInstaller } = await import('./run.ts')
       const { removalText } = await import('./text.ts')
       const { uninstallFromCluster } = await import('../../cluster-installer/uninstall.ts')
@@ -170,7 +170,7 @@ function addPauseAndResume(program: Command, context: CliContext): void {
   for (const [name, description] of Object.entries(descriptions))
     addCommand(program, name, description)
       .option('--dry-run', 'stop after the plan')
-      .action(async (kubectlOptions: readonly string[], options: PlanOptions) => {
+      .action(async (kubectlOptions: readonly string[], options: PlanFlags) => {
         const { runInstaller } = await import('./run.ts')
         const { pauseText, resumeText } = await import('./pause-text.ts')
         const { pauseCluster, resumeCluster } = await import('../../cluster-installer/pause.ts')
@@ -193,7 +193,7 @@ function addRollback(program: Command, context: CliContext): void {
   )
     .option('--to <version>', "another version in the release's history")
     .option('--dry-run', 'stop after the plan')
-    .action(async (kubectlOptions: readonly string[], options: PlanOptions & { readonly to?: string }) => {
+    .action(async (kubectlOptions: readonly string[], options: PlanFlags & { readonly to?: string }) => {
       const { runInstaller } = await import('./run.ts')
       const { rollbackText } = await import('./pause-text.ts')
       const { rollBackCluster } = await import('../../cluster-installer/rollback.ts')
@@ -223,7 +223,7 @@ function addRepair(program: Command, context: CliContext): void {
         ['kubectl starling repair ghcr.io/shop/api', 'Repair the builds of one repository'],
       ),
     )
-    .action(async (words: readonly string[], options: PlanOptions) => {
+    .action(async (words: readonly string[], options: PlanFlags) => {
       const { runInstaller } = await import('./run.ts')
       const { repairPlanText, repairSummary, unrepairedLines } = await import('./repair-text.ts')
       const { repairCluster } = await import('../../cluster-installer/repair/repair.ts')
