@@ -56,8 +56,7 @@ export async function startHistories() {
     let setting: keyof typeof settings = 'none'
     let readOnly: string | undefined
     let isSeen = true
-    /** `sed` on all files has edited the copies of `_default`. If that changes again unseen, the edits count as the operator's. */
-    let hasEditedCopies = false
+    let erasers: ReturnType<typeof eraserOf>[] = []
     const renewals = [0, 0]
     /** The files that a running pull may still read TLS material from. */
     const inUse = new Map<string, boolean>()
@@ -187,14 +186,14 @@ export async function startHistories() {
         hasLinks(managed) ||
         'from' in step ||
         step.do === 'back up' ||
-        ('in' in step && step.in === '_default' && hasEditedCopies) ||
+        erasers.some((erases) => erases(step)) ||
         ('in' in step && step.in === 'all')
       if (readsCopies && !isSeen) {
         readOnly = undefined
         await starling({ do: 'update', node: 0, killAt: undefined })
       }
+      erasers = [...(isSeen ? [] : erasers), eraserOf(step, control)]
       for (const dir of [control, managed]) operate(dir, step, number, caPem)
-      hasEditedCopies = (hasEditedCopies && !isSeen) || ('in' in step && step.in === 'all')
       isSeen = false
     }
 
@@ -207,6 +206,17 @@ export async function startHistories() {
   }
 
   return { play, [Symbol.asyncDispose]: () => folder[Symbol.asyncDispose]() }
+}
+
+/**
+ * Recognizes the later steps that would erase every trace of this one, so that two different controls have the same managed directory.
+ * Creating a directory changes nothing if Starling has created it, and `sed` on all files looks like an edit of each copy of `_default`.
+ */
+function eraserOf(step: OperatorStep, control: string): (later: OperatorStep) => boolean {
+  if (!('in' in step)) return () => false
+  if (step.in === 'all') return (later) => 'in' in later && later.in === '_default'
+  const isNew = !fs.existsSync(join(control, step.in))
+  return (later) => isNew && 'in' in later && later.in === step.in && /^delete the (?:file|CA)/.test(later.do)
 }
 
 /** Apart from the mirror and registries.yaml, the registry has the control's endpoints. Repetitions have the same settings. */
