@@ -9,7 +9,7 @@ import {
   readHostsToml,
   registryOnly,
 } from './hosts-read.ts'
-import { ownerOf } from './hosts-toml.ts'
+import { type HostsRecord, ownerOf } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
 export interface HostsText {
@@ -48,6 +48,8 @@ export interface FoundFolder {
   readonly liveLink?: string | undefined
   /** The text of the backup, unless it is a link. */
   readonly backup?: string | undefined
+  /** `original` is an edit of another directory's settings, and follows that directory again once both are equal. */
+  readonly derivation?: Pick<HostsRecord, 'from' | 'derived'> | undefined
   /** See `OperatorText.hasLostEdit`. */
   readonly hasLostEdit?: boolean | undefined
   /** The containerd fork of K3s and RKE2 reads this directory. */

@@ -115,21 +115,23 @@ function withoutOverlay(
   }
 }
 
-/** An edit creates no file of the operator's if it only repeats a change to the source, as `sed` on all files does. */
+/** An edit creates no file of the operator's if it only repeats a change to the source, as `sed` on all files does in any order. */
 function withoutInherited(states: readonly State[], read: readonly ReadFolder[]): State[] {
   const found = byFolder(states)
   return states.map((state, index) => {
     const { folder, hosts, original, files = [] } = state
-    if (typeof hosts !== 'object' || !state.isReplaced || !state.isEdited || original === undefined)
-      return state
-    const [record, before] = [recordOf(hosts.text), beforeOf(hosts.text)]
-    if (record === undefined || before === 'file') return state
+    if (typeof hosts !== 'object' || !state.isReplaced || original === undefined) return state
+    const [record, recorded] = [recordOf(hosts.text), beforeOf(hosts.text)]
+    if (record === undefined) return state
     const isHere = record.directory === folder
+    const before = recorded !== 'file' ? recorded : isHere ? record.derived : undefined
+    if (before === undefined) return state
     const source = isHere && record.from !== folder ? found.get(record.from ?? '') : undefined
     const inherited = source
       ? rebasePaths(`../${source.folder}`, originalHosts(source))
       : readCertificates(files)
-    if (original.text.slice(k3sHeader(original.text).length) !== inheritedText(inherited)) return state
+    if (original.text.slice(k3sHeader(original.text).length) !== inheritedText(inherited))
+      return source ? { ...state, derivation: { from: source.folder, derived: before } } : state
     const isCreated = isHere && before === 'nothing' && read[index]?.isBare
     return { ...state, original: undefined, isEdited: false, isCreated }
   })
@@ -154,6 +156,7 @@ function withStandInChange(state: State, all: readonly State[], read: readonly R
     ...state,
     original: latest.original,
     link: undefined,
+    derivation: undefined,
     isCreated: false,
     isReplaced: true,
     isBehind: true,

@@ -179,7 +179,7 @@ function render(
   const source = previous(copyOf ?? hostOfFolder(folder))
   const inherited = copyOf === undefined ? source : rebasePaths(`../${copyOf}`, source)
   const record = original
-    ? { mode: original.mode, isLink: link?.isDirectory === false || undefined }
+    ? { mode: original.mode, isLink: link?.isDirectory === false || undefined, ...state?.derivation }
     : { from: source.from }
   const text = renderContent(content, original ? 'file' : isCreated ? 'nothing' : 'folder', {
     base: original?.text ?? header + inheritedText(inherited),

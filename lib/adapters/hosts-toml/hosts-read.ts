@@ -23,8 +23,10 @@ export interface InvalidHosts {
   readonly column?: number
 }
 
-/** The table in which a generated file has its TLS material. Containerd ignores it. */
-export const tlsTable = 'starling'
+/** The key of a generated file's TLS material, which containerd ignores. It comes first, beyond the reach of an edit of a range of lines. */
+export const tlsKey = 'starling_tls'
+/** The last table of such a file, which containerd ignores too. It keeps appended lines out of the mirror's entry. */
+export const endTable = 'starling'
 
 /** Containerd's behaviour without any configuration. */
 export const registryOnly: ConfiguredHosts = { hosts: [], server: { url: undefined } }
@@ -45,7 +47,8 @@ const goDuration = /^[+-]?(?:0|(?:(?:\d+(?:\.\d*)?|\.\d+)(?:ns|[uµμ]s|ms|s|m|h
  */
 export function readHostsToml(text: string, isK3s = false): ConfiguredHosts | InvalidHosts {
   try {
-    const { server, host, [tlsTable]: _tls, ...settings } = parse(text.replace(/^\ufeff/, '')) as ParsedTable
+    const table: ParsedTable = parse(text.replace(/^\ufeff/, ''))
+    const { server, host, [tlsKey]: _tls, [endTable]: _end, ...settings } = table
     if (server !== undefined && typeof server !== 'string')
       throw new InvalidHostsError('server is not a string')
     const hosts = Object.entries(tableOf(host ?? {}, 'host'))

@@ -1,10 +1,10 @@
 // The format of a generated hosts.toml. It is the operator's own file with an overlay: each added line ends with a mark, and each line
 // that must not apply is commented out. The file is therefore the only source of the operator's text. See operator-text.ts.
 
-import { hash } from 'node:crypto'
+import { createHash, hash } from 'node:crypto'
 import { isObject } from '../../base/core/is-object.ts'
 import { addressOf, type HostEntry, type RegistryHosts } from './host-entry.ts'
-import { type ConfiguredHosts, tlsTable } from './hosts-read.ts'
+import { type ConfiguredHosts, endTable, tlsKey } from './hosts-read.ts'
 import { k3sHeader } from './k3s-rules.ts'
 import { type OverlayLine, overlay, type Pair, type TomlTable } from './toml-overlay.ts'
 
@@ -26,6 +26,8 @@ export interface HostsRecord {
   readonly isLink?: boolean | undefined
   /** The directory whose settings apply while the operator has no file. */
   readonly from?: string | undefined
+  /** The operator's file began as an edit of the settings in `from`, and this was the state before. */
+  readonly derived?: Exclude<HostsBefore, 'file'> | undefined
   readonly hasByteOrderMark?: boolean | undefined
   readonly lacksFinalNewline?: boolean | undefined
   /** The node that generated the file. */
@@ -148,12 +150,11 @@ export function renderContent(content: TomlTable, before: HostsBefore, options: 
   const rest = textOf([
     beforePrefix + before,
     ...[JSON.stringify(record), ...explanation].map((line) => recordPrefix + line),
+    ...(tls === undefined ? [] : [`${tlsKey} = '''\n${tls}''' # starling mirror`]),
     ...overlay(linesOf(base.slice(first.length).replace(/^\ufeff/, '')), structuredClone(content)).map(
       lineText,
     ),
-    ...(tls === undefined
-      ? []
-      : [`[${tlsTable}] # starling mirror`, `tls = '''\n${tls}''' # starling mirror`]),
+    ...(tls === undefined ? [] : [`[${endTable}] # starling mirror`]),
   ])
   if (options.isHiddenFromOldVersions) return first + rest
   return `${first}${ownerLine}\n${hashPrefix}${hash('sha256', rest, 'hex')}\n${rest}`
@@ -198,6 +199,7 @@ export function recordOf(text: string): HostsRecord | undefined {
       mode: Number.isInteger(record.mode) ? Number(record.mode) & 0o777 : undefined,
       isLink: record.isLink === true,
       from: string(record.from),
+      derived: record.derived === 'nothing' || record.derived === 'folder' ? record.derived : undefined,
       hasByteOrderMark: record.hasByteOrderMark === true,
       lacksFinalNewline: record.lacksFinalNewline === true,
       node: string(record.node),
@@ -209,38 +211,55 @@ export function recordOf(text: string): HostsRecord | undefined {
 
 const isBase64 = (line: string) => /^[A-Za-z0-9+/=]+$/.test(line.trim())
 
-/** Removes the PEM blocks, also if an edit has deleted some of their lines. No valid line of the operator's is such a block. */
+/** Removes the PEM blocks, also if an edit has deleted some of their lines or has commented them out. No valid line of the operator's is such a block. */
 export function withoutPem(lines: readonly string[]): string[] {
+  const isCommented = lines.some((line) => isTlsStart(line) && line.trimStart().startsWith('#'))
+  const bare = lines.map((line) => (isCommented ? uncommented(line) : line.trimStart()))
   const inBlock = (part: readonly string[], edge: string) => {
     let isIn = false
     return part.map((line) => {
-      isIn = line.trimStart().startsWith(`-----${edge} `) || (isIn && isBase64(line))
+      isIn = line.startsWith(`-----${edge} `) || (isIn && isBase64(line))
       return isIn
     })
   }
-  const [starts, ends] = [inBlock(lines, 'BEGIN'), inBlock(lines.toReversed(), 'END').toReversed()]
+  const [starts, ends] = [inBlock(bare, 'BEGIN'), inBlock(bare.toReversed(), 'END').toReversed()]
   return lines.filter((_, index) => !starts[index] && !ends[index])
 }
 
-/** The text of a file for output, without the mirror's key. */
+const uncommented = (line: string) => line.replace(/^[#\s]*/, '')
+export const isTlsStart = (line: string) => uncommented(line).startsWith(`${tlsKey} = `)
+
+/** The text of a file for output, without the mirror's key. A TOML tool may have joined its lines. */
 export const withoutTls = (text: string) =>
   withoutPem(text.split('\n'))
+    .map((line) => (isTlsStart(line) ? `${tlsKey} = "…"` : line))
     .join('\n')
-    .replace(/^tls = '''\r?\n'''.*/gm, 'tls = "…"')
+    .replace(/(?<="…")\n'''.*/g, '')
 
 /** The PEM blocks of a generated file, with Unix line endings. */
 export function tlsOf(text: string): string | undefined {
-  return /^tls = '''\r?\n([^']*)'''/m.exec(text)?.[1]?.replaceAll('\r', '')
+  return new RegExp(`^${tlsKey} = '''\\r?\\n([^']*)'''`, 'm').exec(text)?.[1]?.replaceAll('\r', '')
 }
 
-/** Classifies a file. One that has lost its header is still Starling's if it has a mark or the TLS table. */
+/** The lines after a generated file that is otherwise unchanged. */
+export function appendedTo(file: string): string | undefined {
+  const [, hashLine, ...lines] = linesOf(withoutK3sHeader(file))
+  const sha256 = createHash('sha256')
+  const last = lines.findIndex(
+    (line) => hashPrefix + sha256.update(`${line}\n`).copy().digest('hex') === hashLine,
+  )
+  return last === -1 ? undefined : textOf(lines.slice(last + 1))
+}
+
+/** Classifies a file. One that has lost its header is still Starling's if it has a mark or the TLS material. */
 export function ownerOf(file: string): HostsOwner {
   const text = withoutK3sHeader(file)
   const [first = '', second = ''] = text.split('\n', 2)
   const rest = text.slice(first.length + 1 + second.length + 1)
   if (first.trimEnd() === ownerLine && second === hashPrefix + hash('sha256', rest, 'hex')) return 'ours'
   const isOwn = (line: string) =>
-    [ownerLine, `[${tlsTable}]`].includes(line.trim()) ||
+    [ownerLine, `[${endTable}]`].includes(line.trim()) ||
+    isTlsStart(line) ||
     [`${recordPrefix}{`, droppedPrefix].some((prefix) => line.startsWith(prefix)) ||
     (line.includes('# starling ') && markPattern.test(line))
   return linesOf(text).some(isOwn) ? 'modified' : 'foreign'

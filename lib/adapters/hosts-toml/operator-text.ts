@@ -3,11 +3,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isObject } from '../../base/core/is-object.ts'
 import { addressOf } from './host-entry.ts'
-import { tlsTable } from './hosts-read.ts'
+import { endTable, tlsKey } from './hosts-read.ts'
 import {
+  appendedTo,
+  beforeOf,
   droppedPrefix,
   encodedPrefix,
   fileName,
+  isTlsStart,
   linesOf,
   markOf,
   markPattern,
@@ -43,6 +46,8 @@ type HostFields = Record<string, unknown>
 
 /** @param defaultUrl the host that an empty `server` stands for */
 export function operatorText(generated: string, defaultUrl: string): OperatorText {
+  const created = createdByAppending(generated)
+  if (created !== undefined) return { text: created, hasLostEdit: false }
   const { lines, sections } = separate(withoutHeader(linesOf(generated.replace(/^\ufeff/, ''))))
   const text = textOf(lines)
   const record = recordOf(generated)
@@ -52,6 +57,13 @@ export function operatorText(generated: string, defaultUrl: string): OperatorTex
   const patched = before === undefined || isDeepStrictEqual(content, before) ? text : patchToml(text, content)
   const ended = record?.lacksFinalNewline ? patched.replace(/\n$/, '') : patched
   return { text: record?.hasByteOrderMark ? `\ufeff${ended}` : ended, hasLostEdit }
+}
+
+/** Without Starling, `>>` would have created the file. Text that begins with a table extends the inherited settings instead. */
+function createdByAppending(generated: string): string | undefined {
+  const text = beforeOf(generated) === 'file' ? undefined : appendedTo(generated)
+  const first = linesOf(text ?? '').find((line) => !isComment(line))
+  return first === undefined || headerPath(first) !== undefined ? undefined : text
 }
 
 /**
@@ -101,9 +113,9 @@ const hostsOf = (content: TomlTable) =>
 export const entriesOf = (content: TomlTable): TomlTable[] =>
   [content, ...Object.values(hostsOf(content))].filter(isObject)
 
-/** Removes the mirror's entries, the repetitions of other hosts, and the TLS table. */
+/** Removes the mirror's entries, the repetitions of other hosts, and the TLS material. */
 export function withoutMirror(
-  { [tlsTable]: _tls, ...content }: TomlTable,
+  { [tlsKey]: _tls, [endTable]: _end, ...content }: TomlTable,
   isMirror: (entry: TomlTable) => boolean,
 ): HostFields {
   const hosts = Object.entries(hostsOf(content)).filter(
@@ -123,6 +135,8 @@ function separate(generated: readonly string[]): { lines: string[]; sections: Se
     sections.push({ path, mark, added: [], typed: [] })
     return sections.at(-1) as Section
   }
+  /** The positions of the unmarked headers in `lines`. */
+  const headers = new Map<Section, number>()
   let section = open([], undefined)
   let seen = new Map<string, { readonly index: number; readonly isDropped: boolean }>()
   /** A line that the operator has typed over a marked one replaces the dropped line with the same key. */
@@ -137,22 +151,43 @@ function separate(generated: readonly string[]): { lines: string[]; sections: Se
     if (key !== undefined) seen.set(key, { index: lines.length, isDropped })
     lines.push(line)
   }
-  for (const line of withoutPem(generated).filter((line) => !/^\s*tls = '''/.test(line))) {
+  for (const line of withoutPem(generated).filter((line) => !isTlsStart(line))) {
     const mark = markPattern.exec(line)?.[1]
     // A header with a typo still ends the previous table.
     const path = headerPath(line) ?? (/^\s*\[\s*h(?:ost|eader)\b/.test(line) ? ['host', ''] : undefined)
     if (line.startsWith(droppedPrefix.trimEnd())) push(line.slice(droppedPrefix.length), true)
     else if (line.startsWith(encodedPrefix)) lines.push(decoded(line.slice(encodedPrefix.length)))
     else if (path !== undefined) {
-      section = open(path, path[0] === tlsTable ? undefined : mark)
-      if (mark === undefined && path[0] !== tlsTable) push(line, false)
+      section = open(path, path[0] === endTable ? undefined : mark)
+      if (mark !== undefined || path[0] === endTable) continue
+      headers.set(section, lines.length)
+      push(line, false)
     } else if (mark !== undefined) {
       const pair = pairOf(line)
       if (pair !== undefined) section.added.push([pair, mark])
     } else if (section.mark === undefined || isComment(line)) push(line, false)
     else section.typed.push(line)
   }
+  for (const index of overwrittenHeaders(headers, lines)) lines[index] = undefined
   return { lines: lines.filter((line) => line !== undefined), sections }
+}
+
+/** Finds Starling's headers that have lost their marks, as `sed` on every header does. They would repeat a table of the operator's. */
+function overwrittenHeaders(
+  headers: ReadonlyMap<Section, number>,
+  lines: readonly (string | undefined)[],
+): number[] {
+  const all = [...headers].map(([{ path, added }, index], at, entries) => ({
+    index,
+    name: JSON.stringify(path),
+    isMirror: added.some(([, mark]) => mark === 'mirror'),
+    isEmpty: lines.slice(index + 1, entries[at + 1]?.[1]).every((line = '') => isComment(line)),
+    hasAdded: added.length > 0,
+  }))
+  return [...Map.groupBy(all, ({ name }) => name).values()].flatMap((same) => {
+    const own = same.find(({ isEmpty }) => !isEmpty) ?? same.find(({ isMirror }) => !isMirror)
+    return same.flatMap((one) => (one !== own && one.isEmpty && one.hasAdded ? one.index : []))
+  })
 }
 
 function decoded(json: string): string {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { hash } from 'node:crypto'
 import { describe, it } from 'node:test'
-import { renderContent } from '../../../lib/adapters/hosts-toml/hosts-toml.ts'
+import { stringify } from 'smol-toml'
+import { renderContent, tlsOf, withoutTls } from '../../../lib/adapters/hosts-toml/hosts-toml.ts'
 import { operatorText, unmarkedText } from '../../../lib/adapters/hosts-toml/operator-text.ts'
 import { parseToml } from '../../../lib/adapters/hosts-toml/toml-overlay.ts'
 import { fc } from '../../support/fast-check.ts'
@@ -72,8 +73,8 @@ describe("the operator's text in a generated file", () => {
     fc.assert(
       fc.property(text, (original) => {
         const file = render(original)
-        const { starling, ...parsed } = parseToml(file) ?? {}
-        assert.deepEqual([parsed, starling], [content, { tls }])
+        const { starling, starling_tls, ...parsed } = parseToml(file) ?? {}
+        assert.deepEqual([parsed, starling, starling_tls], [content, {}, tls])
         assert.deepEqual(Object.keys(Object(parsed.host)), Object.keys(content.host))
         assert.deepEqual(operatorText(file, registry), { text: original, hasLostEdit: false })
       }),
@@ -89,6 +90,32 @@ describe("the operator's text in a generated file", () => {
       }),
       { numRuns: 500 },
     ))
+
+  it('has no key after every line is commented out, or a TOML tool has rewritten the file', () => {
+    const commented = generated.replaceAll(/^(?=.)/gm, '# ')
+    const rewritten = stringify(parseToml(generated))
+    assert.deepEqual(parseToml(operatorText(commented, registry).text), {})
+    for (const text of [operatorText(commented, registry).text, unmarkedText(rewritten, base)])
+      assert.ok(!text.includes('AAAA'), text)
+    for (const text of [generated, commented, rewritten]) assert.ok(!withoutTls(text).includes('AAAA'), text)
+  })
+
+  it('can be deleted up to the end of the file, without the TLS material', () => {
+    for (const line of base.split('\n').filter((line) => line !== ''))
+      assert.equal(tlsOf(generated.slice(0, generated.indexOf(line))), tls, line)
+  })
+
+  it('has one table after sed has replaced every header', () => {
+    const table = '[host."https://cache.test"]'
+    const hosts = {
+      [mirrorUrl]: mirror,
+      'https://cache.test': {},
+      'https://cache.test#attempt-2': { dial_timeout: '6s' },
+    }
+    const file = render(`server = ""\n${table}\n`, { server: '', host: hosts })
+    const { text } = operatorText(file.replaceAll(/^\[host\..*/gm, '[host."https://b.test"]'), registry)
+    assert.equal(text, 'server = ""\n[host."https://b.test"]\n')
+  })
 
   const withNew = base.replace('old', 'new')
   const edits: Readonly<Record<string, readonly [edited: string, expected: string]>> = {

@@ -62,6 +62,10 @@ export function operate(certsDir: string, step: OperatorStep, number: number, ca
     'append a comment': () => edit((text) => `${text}# Note ${number}\n`),
     'append a cache': () =>
       edit((text) => `${text}[host."https://cache-3-${number}.test"]\nskip_verify = true\n`),
+    'create by appending'() {
+      ensureDir()
+      fs.appendFileSync(file, templates.cache.replace('@', `password-${number}-`))
+    },
     'delete the file': () => remove(file),
     'delete the directory': () => remove(dir),
     'add a CA'() {
@@ -113,6 +117,7 @@ export function isPossible(control: string, step: OperatorStep): boolean {
   }
   // Starling has replaced a linked file, so it cannot tell a write through that link from one that replaces it.
   if (step.do === 'write') return !isBroken && !(step.inPlace && isLink(file))
+  if (step.do === 'create by appending') return !isLink(dir) && !isLink(file) && !fs.existsSync(file)
   if (step.do === 'add a CA') return !isBroken
   if (step.do === 'delete the directory') return fs.existsSync(dir) || isBroken
   if (step.do === 'make read-only') return fs.existsSync(dir) && !isLink(dir)

@@ -40,6 +40,14 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
     { do: 'change the password', in: 'b.test' },
     update,
   ],
+  'a file is created by appending': [mirrorAll, update, { do: 'create by appending', in: 'c.test' }, update],
+  'a password changes in one file at a time, and _default is then retired': [
+    { do: 'write', in: '_default', text: 'cache', inPlace: false },
+    mirrorAll,
+    { do: 'change each password' },
+    { do: 'delete the directory', in: '_default' },
+    update,
+  ],
   'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],
   'a second node replaces a linked file just before its backup': [
     cache,

@@ -30,6 +30,10 @@ export type OperatorStep =
   /** Runs `sed -i`, on one file or on all. */
   | { do: 'change the password' | 'change the address'; in: Directory | 'all' }
   | { do: 'append a comment' | 'append a cache'; in: Directory }
+  /** Runs `mkdir -p` and `>>` where the operator has no file. */
+  | { do: 'create by appending'; in: Directory }
+  /** Changes the password in one file at a time, `_default` last, while Starling runs. */
+  | { do: 'change each password' }
   | { do: 'delete the file' | 'delete the directory' | 'add a CA' | 'delete the CA'; in: Directory }
   | {
       do: 'copy the file' | 'copy the directory' | 'link the file' | 'link the directory'
@@ -63,7 +67,10 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     3,
     fc.record({ do: one('change the password', 'change the address'), in: one(...directories, 'all') }),
   ),
-  weighted(2, fc.record({ do: one('append a comment', 'append a cache'), in: directory })),
+  weighted(
+    2,
+    fc.record({ do: one('append a comment', 'append a cache', 'create by appending'), in: directory }),
+  ),
   weighted(
     3,
     fc.record({
@@ -80,7 +87,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
     }),
   ),
   weighted(1, fc.record({ do: one('make read-only'), in: directory })),
-  weighted(2, fc.record({ do: one('back up', 'restore', 'make writable') })),
+  weighted(2, fc.record({ do: one('back up', 'restore', 'make writable', 'change each password') })),
   weighted(2, setting),
   weighted(6, fc.record({ do: one('update'), node, killAt: one(undefined) })),
   weighted(

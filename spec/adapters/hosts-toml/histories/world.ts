@@ -180,6 +180,18 @@ export async function startHistories() {
         readOnly = step.in
         return
       }
+      if (step.do === 'change each password') {
+        readOnly = undefined
+        await starling({ do: 'update', node: 0, killAt: undefined })
+        if (hasLinks(control)) return
+        for (const name of [...registries, '_default'] as const) {
+          for (const dir of [control, managed])
+            operate(dir, { do: 'change the password', in: name }, number, caPem)
+          await run('update', 0)
+        }
+        isSeen = false
+        return
+      }
       // A link shows an outdated file until Starling has seen the last change, and so does a copy of `_default`.
       const readsCopies =
         hasLinks(control) ||
