@@ -4,14 +4,23 @@ import { tagCheckMs } from '../../lib/adapters/upstream/tag-check.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { createContainer } from '../support/containers.ts'
+import { dockerImage, dockerList } from '../support/docker-schema.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts, withoutInstalled } from '../support/installed.ts'
-import { buildImage, type TestImage } from '../support/oci-image.ts'
+import { buildImage, hostPlatform, type TestImage, without } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
-import { type Lab, type LabNode, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
+import {
+  type Lab,
+  type LabNode,
+  registry,
+  skipLab,
+  startLab,
+  waitHolders,
+  wrongBlobs,
+} from './containerd-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
 const layerBytes = 1_000_000
@@ -117,6 +126,39 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     await readyForOutage(lab.node(2), target, old)
     intercept = async () => 503
     await gets(lab.node(2), target, old)
+  })
+
+  it('Docker schema 2 manifests and lists come from a peer unchanged, also in an outage', async () => {
+    const build = async (seed: string, platform = hostPlatform()) => {
+      const image = await buildImage({ seed, platform, layers: [{ sizeBytes: 100_000, gzip: true }] })
+      return { image: await dockerImage(image), platform }
+    }
+    const foreign = await build('foreign', { os: 'linux', architecture: 'riscv64' })
+    const images = Object.entries({
+      'open/docker:manifest': (await build('alone')).image,
+      'open/docker:list': await dockerList([foreign, await build('listed')]),
+    })
+    async function assertAllArrive(node: LabNode): Promise<void> {
+      for (const [target, image] of images) {
+        await gets(node, target, image)
+        const row = await node.containerd.ctr('images', 'ls', `name==${registry}/${target}`)
+        assert.ok(row.includes(image.root.mediaType), row)
+        assert.deepEqual(await wrongBlobs(node.containerd, without(image, foreign.image.blobs.keys())), [])
+      }
+    }
+    for (const [target, image] of images) await lab.push(target, image)
+    await assertAllArrive(lab.node(0))
+    for (const [target, image] of images)
+      for (const node of lab.nodes) await readyForOutage(node, target, image)
+
+    front.forget()
+    await assertAllArrive(lab.node(1))
+    assert.deepEqual(
+      front.requests().filter((request) => /^GET (manifests|blobs)/.test(request)),
+      [],
+    )
+    intercept = async () => 503
+    await assertAllArrive(lab.node(2))
   })
 
   it('a slow registry decides, and a deleted tag comes from peers', async () => {
