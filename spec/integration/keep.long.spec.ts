@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { shareBlob } from '../../lib/adapters/stores/containerd/blob-write.ts'
+import { ContainerdClient } from '../../lib/adapters/stores/containerd/client.ts'
+import { createLease } from '../../lib/adapters/stores/containerd/records.ts'
 import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
 import { keptNamespace } from '../../lib/base/core/kept-image.ts'
 import type { ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
@@ -8,7 +12,7 @@ import { hostPlatform } from '../../lib/base/system/host-platform.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
-import { buildImage, buildIndex, type TestImage } from '../support/oci-image.ts'
+import { buildImage, buildIndex, type Descriptor, type TestImage } from '../support/oci-image.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type LabNode, registry, skipLab, wrongBlobs } from './containerd-lab.ts'
 import {
@@ -22,6 +26,19 @@ import {
   waitKept,
 } from './keep-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
+
+/** Whether containerd lets another namespace use a stored blob without writing it. */
+async function isSharedBetweenNamespaces(
+  { containerd }: LabNode,
+  { digest, size }: Descriptor,
+): Promise<boolean> {
+  using client = new ContainerdClient(containerd.socket)
+  const place = { namespace: 'other', lease: 'sharing', ref: 'sharing' }
+  await createLease(client, place.namespace, place.lease, {})
+  const isShared = await shareBlob(client, place, { digest, sizeBytes: size })
+  await client.change('leaseDelete', { id: place.lease, sync: true }, place.namespace)
+  return isShared
+}
 
 describe('the images that have run', { skip: skipLab }, () => {
   const undo = new AsyncDisposableStack()
@@ -190,6 +207,58 @@ describe('the images that have run', { skip: skipLab }, () => {
         left.filter((one) => one === app || one.includes(images.new.root.digest)),
         [],
       )
+    }
+  })
+
+  it('are kept and served in an outage although containerd isolates the content of its namespaces', async (test) => {
+    const settings = lab.nodes.map(({ containerd }) => readFile(containerd.configFile, 'utf8'))
+    const original = await Promise.all(settings)
+    async function restartWith(addition: string): Promise<void> {
+      const restarts = lab.nodes.map(async ({ containerd }, index) => {
+        await writeFile(containerd.configFile, `${original[index]}\n${addition}`)
+        await containerd.restart()
+      })
+      await Promise.all(restarts)
+      for (const { starling } of lab.nodes)
+        await eventually(
+          async () => (await starling.ops<StatusView>('status')).store.state === 'connected',
+          waiting,
+        )
+    }
+    test.after(() => {
+      outage = undefined
+      return restartWith('')
+    })
+    const name = `${registry}/open/isolated:1`
+    const image = await buildImage({ seed: 'isolated', layers: [{ sizeBytes: 300_000 }] })
+    await provide(name, image)
+    assert.equal(await isSharedBetweenNamespaces(lab.node(0), image.config), true)
+    await restartWith('[plugins."io.containerd.metadata.v1.bolt"]\ncontent_sharing_policy = "isolated"\n')
+    assert.equal(await isSharedBetweenNamespaces(lab.node(0), image.config), false)
+
+    front.forget()
+    await runBriefly(lab.node(0), name)
+    // The first node has a copy of its own blobs, and another node a copy from that peer.
+    assert.ok((await keepersOf(image)).includes(lab.node(0)))
+    assert.deepEqual(
+      front.requests().filter((request) => request.startsWith('GET blobs')),
+      [],
+    )
+    await collectImages(lab.node(0))
+    for (const node of lab.nodes)
+      await eventually(
+        async () =>
+          (await listed(node)).some((one) => one.reference === name && one.withoutRegistry?.pullable),
+        waiting,
+      )
+    outage = 503
+    // Each pull has only the kept copies as its source, and must download even those of its own node.
+    for (const node of lab.nodes) {
+      await pull(node, name)
+      const stored = (await node.containerd.ctr('content', 'ls', '-q')).split('\n')
+      assert.deepEqual(new Set(image.blobs.keys()).difference(new Set(stored)), new Set())
+      assert.deepEqual(await wrongBlobs(node.containerd, image), [])
+      await collectImages(node)
     }
   })
 
