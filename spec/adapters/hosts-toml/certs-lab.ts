@@ -1,4 +1,14 @@
-import { lstat, mkdir, readdir, readFile, readlink, symlink, utimes, writeFile } from 'node:fs/promises'
+import {
+  chmod,
+  lstat,
+  mkdir,
+  readdir,
+  readFile,
+  readlink,
+  symlink,
+  utimes,
+  writeFile,
+} from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { parse } from 'smol-toml'
 import { planHostsChange } from '../../../lib/adapters/hosts-toml/configure.ts'
@@ -44,6 +54,14 @@ export async function startCertsLab() {
     return certsDir
   }
 
+  /** A generated file is private whenever its original is, so a test of its mode needs originals that everyone can read. */
+  async function layReadable(files: Files): Promise<string> {
+    const certsDir = await lay(files)
+    for (const [path, text] of Object.entries(files))
+      if (!text.startsWith('-> ')) await chmod(join(certsDir, path), 0o644)
+    return certsDir
+  }
+
   const configOf = (certsDir: string, more = '') =>
     parseConfig(`trust: {dir: trust/h}\ncertsDir: ${certsDir}\n${more}`, 'c.yaml', {
       hostname: 'h',
@@ -85,6 +103,7 @@ export async function startCertsLab() {
     /** The same in a file with which nerdctl can log in at the registry. */
     loginEntry: { [mirror]: { ...settings, header: { 'starling-mirror': '1' } } },
     lay,
+    layReadable,
     configure,
     configOf,
     /** The status warning about registries that bypass "*". */

@@ -109,7 +109,10 @@ describe('registries that share a hosts.toml through symbolic links', () => {
   it('share the credentials of their common cache', async () => {
     const registries = `${mirroring('a.test')}\nconfigs: {cache.test: {auth: {username: u, password: p}}}`
     for (const files of [fileLink, dirLink]) {
-      const certsDir = await lab.lay(files)
+      const certsDir = await lab.layReadable(files)
+      const modeOfLink = async () => (await stat(join(certsDir, 'b.test/hosts.toml'))).mode & 0o777
+      await lab.configure(certsDir, mirroring('a.test'), current)
+      assert.equal(await modeOfLink(), 0o644)
       const { read, notes } = await lab.configure(certsDir, registries, current)
       const { host = {}, ...fallback } = await read('b.test')
       assert.deepEqual(
@@ -117,7 +120,7 @@ describe('registries that share a hosts.toml through symbolic links', () => {
         [[cache, { capabilities: ['pull', 'resolve'], header: { Authorization: `Basic ${btoa('u:p')}` } }]],
       )
       assert.deepEqual([fallback, count(notes, 'wrong')], [{ server: '' }, 0])
-      assert.equal((await stat(join(certsDir, 'b.test/hosts.toml'))).mode & 0o777, 0o600)
+      assert.equal(await modeOfLink(), 0o600)
     }
   })
 

@@ -124,7 +124,9 @@ describe('nerdctl', () => {
   })
 
   it('gets copies of credentials only in files with mode 0600', async () => {
-    const certsDir = await lab.lay({ 'localhost/hosts.toml': '[header]\nAuthorization = "Basic x"\n' })
+    const certsDir = await lab.layReadable({
+      'localhost/hosts.toml': '[header]\nAuthorization = "Basic x"\n',
+    })
     await lab.configure(certsDir, `${all}\nconfigs: {r.test: {auth: {username: u, password: p}}}`)
     for (const folder of ['r.test:443', 'localhost:443'])
       assert.equal((await stat(join(certsDir, folder, 'hosts.toml'))).mode & 0o777, 0o600)

@@ -1,9 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { queueBounds, WorkQueue } from '../../../../lib/adapters/stores/containerd/work-queue.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 
 const digest = (index: number): Digest => `sha256:${index.toString(16).padStart(64, '0')}` as Digest
+
+/** Whether a promise resolves without any further event. */
+const isResolved = (promise: Promise<void>) => Promise.race([promise.then(() => true), nextTurn(false)])
 
 describe('WorkQueue', () => {
   it('deduplicates items', () => {
@@ -49,23 +53,39 @@ describe('WorkQueue', () => {
     const work = queue.take()
     assert.equal(work?.type, 'all')
     const second = queue.markAll()
+    assert.equal(await isResolved(first), false)
     if (work?.type === 'all') work.done()
-    await first
+    assert.deepEqual([await isResolved(first), await isResolved(second)], [true, false])
     queue.close()
-    await second
+    assert.equal(await isResolved(second), true)
   })
 
-  it('wakes a waiter on new work, and returns immediately if work is pending or it is aborted', async () => {
+  const additions: Record<string, (queue: WorkQueue) => unknown> = {
+    'an image': (queue) => queue.markImage('k8s.io', 'a:1'),
+    'a digest': (queue) => queue.markDigest(digest(1)),
+    'a listing': (queue) => queue.markAll(),
+    'a routine listing': (queue) => queue.markRoutine(),
+  }
+  for (const [what, add] of Object.entries(additions))
+    it(`waits until ${what} is queued, and again once it is taken`, async () => {
+      const queue = new WorkQueue()
+      const { signal } = new AbortController()
+      const waiting = queue.wait(signal)
+      assert.equal(await isResolved(waiting), false)
+      add(queue)
+      assert.equal(await isResolved(waiting), true)
+      assert.equal(await isResolved(queue.wait(signal)), true)
+      queue.take()
+      assert.equal(await isResolved(queue.wait(signal)), false)
+    })
+
+  it('stops waiting when it is aborted, and does not wait afterwards', async () => {
     const queue = new WorkQueue()
     const ending = new AbortController()
     const waiting = queue.wait(ending.signal)
-    queue.markDigest(digest(1))
-    await waiting
-    await queue.wait(ending.signal)
-    queue.take()
-    const again = queue.wait(ending.signal)
+    assert.equal(await isResolved(waiting), false)
     ending.abort()
-    await again
-    await queue.wait(ending.signal)
+    assert.equal(await isResolved(waiting), true)
+    assert.equal(await isResolved(queue.wait(ending.signal)), true)
   })
 })
