@@ -173,7 +173,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
   })
   after(() => undo.disposeAsync())
 
-  it('a revoked secret', async () => {
+  it('a revoked secret appears as a failing pull, with a fix that names the pull secrets', async () => {
     await setSecret('shop', 'revoked')
     await create('shop', 'revoked', second, api)
     const [cause] = await shows('secret', ['PULL_FAILING 1'])
@@ -183,7 +183,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await ends()
   })
 
-  it('a full disk', async () => {
+  it('a full disk appears as the cause, with its node', async () => {
     // The writer also takes the space of the kept copies that Starling releases.
     const fill = 'while [ -e /run/fills ]; do cat /dev/zero >>$0/filler; sleep 0.2; done; rm $0/filler'
     await third.type('sh', '-c', `touch /run/fills; (${fill}) >/dev/null 2>&1 &`, contentDir)
@@ -196,7 +196,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await ends()
   })
 
-  it('three registries that are down, with three failing images', async () => {
+  it('three registries that are down appear as causes, with their failing images', async () => {
     const [newWeb, newCache] = [web, cache].map((image) => image.replace(/1$/, '2')) as [string, string]
     for (const image of [newWeb, newCache]) await push(image)
     await Promise.all(registries.map((registry) => registry.stop()))
@@ -216,7 +216,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
       if (hosts.includes(registry)) assert.ok(Date.parse(since) > restoredMs - 1000, registry)
   })
 
-  it('a missing layer', async () => {
+  it('a missing layer appears as the cause', async () => {
     const image = `${hosts[0]}/shop/billing:1`
     const { layers } = await push(image)
     const ctr = (...args: string[]) => first.type('ctr', '-n', 'k8s.io', ...args)
@@ -243,7 +243,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await ends()
   })
 
-  it('a dead node', async () => {
+  it('a dead node appears as missing, by its name', async () => {
     await third.halt()
     await eventually(async () => (await causesOn(first))[0]?.code === 'NODE_MISSING', waiting)
     const [cause] = await shows('node', ['NODE_MISSING 0'])

@@ -25,7 +25,6 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
   const undo = new AsyncDisposableStack()
   let lab: SilentSites['lab']
   let setUp: SilentSites['setUp']
-  const on = (index: number) => ({ nodes: [lab.node(index)] })
   const healthOf = async (registry: string) =>
     (await lab.node(1).starling.ops<ClusterHealthView>('cluster')).upstreams?.find(
       (one) => one.registry === registry,
@@ -49,10 +48,16 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     const [stalled, open, guarded] = sites
     for (const { reach } of sites) await reach()
     for (const { host } of sites) host.intercept = hangs
-    await Promise.all([stalled.gets(/^old/, 29, on(2)), elapse(36_000, 'the outage')])
+    await Promise.all([
+      stalled.expectPull('old build', { withinSeconds: 29, nodes: [lab.node(2)] }),
+      elapse(36_000, 'the outage'),
+    ])
     for (const { host } of sites)
       host.intercept = async ({ headers }) => (headers.authorization ? undefined : slow())
-    await Promise.all([open.gets(/^new/, 60), guarded.gets(/^Error/, 90, { secret: revoked })])
+    await Promise.all([
+      open.expectPull('new build', { withinSeconds: 60 }),
+      guarded.expectPull('error', { withinSeconds: 90, secret: revoked }),
+    ])
     for (const { host } of sites) host.intercept = undefined
   })
 
@@ -67,10 +72,12 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     working.host.intercept = async ({ socket }) => void clients.push(socket.remoteAddress)
     await Promise.all(sites.map(({ host }) => host.drop()))
     let seconds = 0
-    for (const { gets } of sites) seconds += await gets(/^old/, 29, on(2))
+    for (const { expectPull } of sites)
+      seconds += await expectPull('old build', { withinSeconds: 29, nodes: [lab.node(2)] })
     measure('pulls from four silent registries in turn (s)', seconds, { atMost: 40 })
     assert.ok(seconds < 2 * 25)
-    for (const { gets } of sites) assert.ok((await gets(/^old/, 5, on(1))) < 20)
+    for (const { expectPull } of sites)
+      assert.ok((await expectPull('old build', { withinSeconds: 5, nodes: [lab.node(1)] })) < 20)
     assert.deepEqual([clients.length, new Set(clients).size], [2, 2])
     t.diagnostic((await lab.node(1).starling.cli('status', '--cluster')).stdout)
     const nodes = working.pullers.map(({ starling }) => starling.name)
@@ -92,14 +99,14 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     await Promise.all([open.host.drop(), guarded.host.drop()])
     const later = elapse(8_000, 'the time until the next pulls')
     await Promise.all([
-      open.gets(/^new/, 24, on(2)),
-      later.then(() => open.gets(/^new/, 24, on(1))),
-      later.then(() => guarded.gets(/^Error/, 24, { secret: revoked })),
+      open.expectPull('new build', { withinSeconds: 24, nodes: [lab.node(2)] }),
+      later.then(() => open.expectPull('new build', { withinSeconds: 24, nodes: [lab.node(1)] })),
+      later.then(() => guarded.expectPull('error', { withinSeconds: 24, secret: revoked })),
       elapse(14_000, 'the interruption').then(() =>
         Promise.all([open.host.restore(), guarded.host.restore()]),
       ),
     ])
-    await guarded.gets(/^new/, 4)
+    await guarded.expectPull('new build', { withinSeconds: 4 })
   })
 
   it("a broken route and a hanging repository change no other node's build", async (t) => {
@@ -107,14 +114,18 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     await unrouted.host.block('drop', [2])
     hanging.host.intercept = async ({ url }) => (url?.includes('/open/') ? hangs() : undefined)
     await Promise.all([
-      unrouted.gets(/^old/, 29, on(2)),
-      hanging.gets(/^old/, 29, on(2)),
+      unrouted.expectPull('old build', { withinSeconds: 29, nodes: [lab.node(2)] }),
+      hanging.expectPull('old build', { withinSeconds: 29, nodes: [lab.node(2)] }),
       elapse(35_000, 'the checks of the hint'),
     ])
     await eventually(async () => (await healthOf(unrouted.registry))?.upNodes === 1, waiting)
     assert.equal((await healthOf(unrouted.registry))?.state, 'down')
     for (const { host } of [unrouted, hanging]) host.intercept = slow
-    await Promise.all([unrouted, hanging].map(({ gets }) => gets(/^new/, 60, on(1))))
+    await Promise.all(
+      [unrouted, hanging].map(({ expectPull }) =>
+        expectPull('new build', { withinSeconds: 60, nodes: [lab.node(1)] }),
+      ),
+    )
     for (const { host } of [unrouted, hanging]) host.intercept = undefined
     await unrouted.host.restore()
   })
@@ -128,10 +139,10 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     await lab.node(0).starling.cli('outage', sites[0].registry, '--for', '1m')
     await eventually(async () => (await rounds()) !== before, waiting)
     await elapse(35_000, 'the checks of the hint')
-    for (const { gets } of sites) assert.ok((await gets(/^old/, 5)) < 20)
+    for (const { expectPull } of sites) assert.ok((await expectPull('old build', { withinSeconds: 5 })) < 20)
     await Promise.all(sites[0].pullers.map(({ containerd }) => containerd.restart()))
     await elapse(5_000, "the kubelet's reconnection")
-    for (const { gets } of sites) assert.ok((await gets(/^old/, 5)) < 20)
+    for (const { expectPull } of sites) assert.ok((await expectPull('old build', { withinSeconds: 5 })) < 20)
     await Promise.all(sites.map(({ host }) => host.restore()))
     await until('up', sites)
   })
@@ -148,20 +159,20 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     ]) {
       const kinds = page.type === 'text/plain' ? (['public', 'private'] as const) : (['public'] as const)
       for (const kind of kinds) {
-        const { registry, host, gets, pullers } = await setUp(t, kind)
+        const { registry, host, expectPull, pullers } = await setUp(t, kind)
         host.page = () => page
-        await gets(/^old/, 5)
+        await expectPull('old build', { withinSeconds: 5 })
         await until('down', [{ registry }])
         for (const node of pullers) assert.ok(!(await reports(node, 'IMAGE_WITHDRAWN', registry)))
         host.page = (request) => (isStarling(request) ? page : undefined)
-        await gets(/^new/, 5)
+        await expectPull('new build', { withinSeconds: 5 })
         host.page = undefined
       }
     }
   })
 
   it('a pull that lacks a layer counts neither as served nor as saved traffic', async (t) => {
-    const { registry, old, host, gets } = await setUp(t, 'private')
+    const { registry, old, host, expectPull } = await setUp(t, 'private')
     const figures = async () => {
       const { upstreams, traffic } = await lab.node(1).starling.ops<ClusterHealthView>('cluster')
       return [upstreams?.find((one) => one.registry === registry)?.servedPulls, traffic.savedBytes]
@@ -173,35 +184,35 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     await host.block('reject with tcp reset')
     await move('', '.lost')
     const [, saved] = await figures()
-    for (let attempt = 0; attempt < 3; attempt++) await gets(/^Error/, 30)
+    for (let attempt = 0; attempt < 3; attempt++) await expectPull('error', { withinSeconds: 30 })
     assert.deepEqual(await figures(), [0, saved])
     await move('.lost', '')
     await host.restore()
-    await gets(/^new/, 5)
+    await expectPull('new build', { withinSeconds: 5 })
     assert.equal((await figures())[0], 0)
   })
 
   describe('concurrently', { concurrency: true }, () => {
     for (const kind of ['public', 'private'] as const) {
       it(`a cache that hangs only for registries that it knows delays one pull of a ${kind} image`, async (t) => {
-        const { registry, host, gets } = await setUp(t, kind)
+        const { registry, host, expectPull } = await setUp(t, kind)
         host.intercept = async ({ url }) => (url?.includes(`ns=${registry}`) ? timesOut() : 404)
-        await gets(/^old/, 80, on(2))
+        await expectPull('old build', { withinSeconds: 80, nodes: [lab.node(2)] })
         for (const pauseMs of [0, 20_000]) {
           await elapse(pauseMs, 'the time until the next pull')
-          assert.ok((await gets(/^old/, 5, on(2))) < 20)
+          assert.ok((await expectPull('old build', { withinSeconds: 5, nodes: [lab.node(2)] })) < 20)
         }
         host.intercept = undefined
-        await gets(/^new/, 4, on(2))
+        await expectPull('new build', { withinSeconds: 4, nodes: [lab.node(2)] })
       })
 
       it(`one pull of a ${kind} image reports an outage for as long as it lasts`, async (t) => {
         const site = await setUp(t, kind)
-        const { registry, host, gets } = site
+        const { registry, host, expectPull } = site
         const node = lab.node(2)
         if (kind === 'private') await host.block('reject with tcp reset')
         else host.intercept = async () => 503
-        await gets(/^old/, 5, on(2))
+        await expectPull('old build', { withinSeconds: 5, nodes: [lab.node(2)] })
         await elapse(90_000, 'an outage without further pulls')
         assert.ok(await reports(node, 'REGISTRY_UNREACHABLE', registry))
         assert.ok(await node.starling.metric('starling_unreachable_registries'))
@@ -219,9 +230,9 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     }
 
     it('the probes of a registry behind a working cache end', async (t) => {
-      const { registry, cache, host, gets } = await setUp(t, 'public', { hasCache: true })
+      const { registry, cache, host, expectPull } = await setUp(t, 'public', { hasCache: true })
       // A pull waits for a slow cache only if Starling has reached it before.
-      await gets(/^new/, 4)
+      await expectPull('new build', { withinSeconds: 4 })
       let probes = 0
       host.intercept = (request) => {
         if (!isStarling(request)) probes += 1
@@ -229,7 +240,7 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
       }
       cache.intercept = async (request) =>
         isStarling(request) && !request.headers.authorization ? slow() : undefined
-      await gets(/^new/, 16)
+      await expectPull('new build', { withinSeconds: 16 })
       cache.intercept = undefined
       await elapse(100_000, 'the first idle probe')
       const before = probes

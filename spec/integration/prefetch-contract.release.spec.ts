@@ -56,23 +56,22 @@ describe('pulls with prefetch, compared with a node without Starling', { skip: s
   for (const [index, repository] of (['team/shop', 'open/web'] as const).entries())
     it(`keep the contract on a node that has prefetched ${repository}`, async () => {
       const name = { repository, tag: 'latest' }
-      const pull = (node: number, hasCredentials: boolean): Step => ({
+      const pull = (by: { node: number; hasCredentials: boolean }): Step => ({
         type: 'pull',
         ...name,
-        node,
-        hasCredentials,
+        ...by,
       })
       await check(4_000_000 + index, [
         { type: 'push', ...name, build: 0 },
-        pull(1, true),
+        pull({ node: 1, hasCredentials: true }),
         { type: 'push', ...name, build: 1 },
-        pull(0, true),
-        pull(1, false),
+        pull({ node: 0, hasCredentials: true }),
+        pull({ node: 1, hasCredentials: false }),
         { type: 'registry', state: 'failing' },
-        pull(1, false),
+        pull({ node: 1, hasCredentials: false }),
         { type: 'registry', state: 'up' },
         { type: 'push', ...name, build: 0 },
-        pull(1, true),
+        pull({ node: 1, hasCredentials: true }),
       ])
       assert.ok(
         [...prefetched].some((reference) => reference.includes(repository)),

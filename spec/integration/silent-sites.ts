@@ -19,6 +19,17 @@ export const isStarling = ({ headers }: IncomingMessage) => headers['user-agent'
 const knowsKeptCopy = async ({ starling }: LabNode, name: string) =>
   (await starling.ops<ImageView[]>('images')).some(({ reference, kept }) => reference === name && kept)
 
+const outcomes = { 'old build': /^old/, 'new build': /^new/, error: /^Error/ }
+
+interface PullExpectation {
+  /** Only the benchmark of limits enforces it. */
+  readonly withinSeconds: number
+  /** Default: the valid secret. */
+  readonly secret?: PullSecret
+  /** Default: all nodes except the holder. */
+  readonly nodes?: readonly LabNode[]
+}
+
 export type SilentSites = Awaited<ReturnType<typeof startSilentSites>>
 
 /** A holder that runs `release`, and two pulling nodes. The last one has the newest containerd. */
@@ -86,26 +97,26 @@ export async function startSilentSites(undo: AsyncDisposableStack, release: stri
     }
     await lab.push(repository, 'new')
 
-    /** Pulls on all pulling nodes concurrently. */
-    async function gets(
-      expected: RegExp,
-      seconds: number,
-      { secret = pullSecret as PullSecret, nodes = pullers } = {},
+    /** Pulls on several nodes concurrently, and returns the longest duration in seconds. */
+    async function expectPull(
+      expected: keyof typeof outcomes,
+      { withinSeconds, secret = pullSecret, nodes = pullers }: PullExpectation,
     ) {
       const startedMs = performance.now()
       const pulling = nodes.map(async (node) => {
-        assert.match(await pull(node, secret), expected)
+        assert.match(await pull(node, secret), outcomes[expected])
         return Math.round(performance.now() - startedMs) / 1000
       })
       const durations = await Promise.all(pulling)
-      t.diagnostic(`${expected.source}: ${durations.join(', ')} s`)
-      measure(`${t.name}: ${expected.source} (s)`, Math.max(...durations), { atMost: seconds })
+      t.diagnostic(`${expected}: ${durations.join(', ')} s`)
+      measure(`${t.name}: ${expected} (s)`, Math.max(...durations), { atMost: withinSeconds })
       return Math.max(...durations)
     }
 
-    async function waitsOnce(firstSeconds = 29) {
-      await gets(/^old/, firstSeconds)
-      assert.ok((await gets(/^old/, 4)) < 20)
+    /** Only the first of two pulls waits for the silent registry. */
+    async function waitsOnce({ withinSeconds = 29 } = {}) {
+      await expectPull('old build', { withinSeconds })
+      assert.ok((await expectPull('old build', { withinSeconds: 4 })) < 20)
     }
 
     /** Lets the pulling nodes request the registry once. A hint shortens only the wait at a host that Starling has reached. */
@@ -114,7 +125,7 @@ export async function startSilentSites(undo: AsyncDisposableStack, release: stri
         if (kind === 'private') await pull(node, { ...pullSecret, password: 'wrong' })
         else await node.starling.ops(`explain/${name}`)
     }
-    return { registry, name, old, cache, host, pullers, gets, waitsOnce, reach }
+    return { registry, name, old, cache, host, pullers, expectPull, waitsOnce, reach }
   }
 
   return { lab, setUp }

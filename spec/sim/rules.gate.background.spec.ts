@@ -22,8 +22,8 @@ const seeded =
   }
 
 /** A random network on which a sweep has shown the rule's effect. */
-const found =
-  (seed: number, isFaulty: boolean): Scenario =>
+const randomNetwork =
+  ({ seed, isFaulty }: { readonly seed: number; readonly isFaulty: boolean }): Scenario =>
   async () => {
     const rounds = await runCase(randomCase(seed, { maxNodes: 8, isFaulty }))
     return { seconds: rounds.reduce((sum, { seconds }) => sum + seconds, 0) }
@@ -31,9 +31,11 @@ const found =
 
 /** The first nodes hold the image, and upload at these rates. */
 const fromHolders = (
-  nodes: number,
-  ratesMbit: readonly number[],
-  sizesMib: readonly number[],
+  {
+    nodes,
+    ratesMbit,
+    sizesMib,
+  }: { nodes: number; ratesMbit: readonly number[]; sizesMib: readonly number[] },
   more: Partial<Network> = {},
 ) =>
   seeded((seed) => {
@@ -45,7 +47,7 @@ const fromHolders = (
       .finish()
   })
 
-const slowHolder = fromHolders(4, [2], [0.5, 1, 2, 4])
+const slowHolder = fromHolders({ nodes: 4, ratesMbit: [2], sizesMib: [0.5, 1, 2, 4] })
 
 const scenarios: Record<RuleName, Scenario> = {
   'slow-disk': seeded((seed) => {
@@ -56,7 +58,7 @@ const scenarios: Record<RuleName, Scenario> = {
     for (const { disk } of cluster.nodes) disk.bytesPerSecond = 2 * mib
     return cluster.hold([0], layers).start(layers).finish()
   }),
-  'lost-parent': found(30, true),
+  'lost-parent': randomNetwork({ seed: 30, isFaulty: true }),
   'dead-peer': seeded(async (seed) => {
     const layers = layersOf('a', 30, 30, 30, 30)
     const cluster = new Cluster(network(4, { seed })).hold([0], layers)
@@ -101,10 +103,13 @@ const scenarios: Record<RuleName, Scenario> = {
     return { seconds: afterMs / 1000 }
   },
   'proven-slow': slowHolder,
-  'faster-registry': found(125, true),
-  'faster-holder': fromHolders(4, [2, 200], [7, 7], { registry: 'unreachable' }),
-  'slow-relay': found(16, true),
-  'avoided-peer': found(13, true),
+  'faster-registry': randomNetwork({ seed: 125, isFaulty: true }),
+  'faster-holder': fromHolders(
+    { nodes: 4, ratesMbit: [2, 200], sizesMib: [7, 7] },
+    { registry: 'unreachable' },
+  ),
+  'slow-relay': randomNetwork({ seed: 16, isFaulty: true }),
+  'avoided-peer': randomNetwork({ seed: 13, isFaulty: true }),
   // The parent keeps waiting for its root, as one on a metered link does.
   async 'avoided-root'() {
     const { pull, selector } = pullingNode()
@@ -112,8 +117,8 @@ const scenarios: Record<RuleName, Scenario> = {
     const status = () => ({ state: 'open', offset: 0, quietMs: 0, ancestors: [idOf('holder')] }) as const
     return { seconds: (await pull('parent', { rate: 0, status })).afterMs / 1000 }
   },
-  'next-parent': found(64, false),
-  'idle-slot': found(55, true),
+  'next-parent': randomNetwork({ seed: 64, isFaulty: false }),
+  'idle-slot': randomNetwork({ seed: 55, isFaulty: true }),
   // Only some seeds need this rule.
   'back-to-parent': seeded(async (seed) => {
     const cluster = new Cluster(network(7, { seed, nodeMbit: 1000, registryMbit: 0.5 }))
@@ -123,7 +128,10 @@ const scenarios: Record<RuleName, Scenario> = {
     cluster.node(0).up.bytesPerSecond = 2 * mbit
     return cluster.hold([0], layers).start(layers).finish()
   }, 3),
-  'untried-holder': fromHolders(5, [2, 2, 2, 200], [7], { registry: 'unreachable' }),
+  'untried-holder': fromHolders(
+    { nodes: 5, ratesMbit: [2, 2, 2, 200], sizesMib: [7] },
+    { registry: 'unreachable' },
+  ),
   'outdated-load': slowHolder,
   'slow-source': slowHolder,
 }

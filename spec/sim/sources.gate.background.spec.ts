@@ -39,7 +39,8 @@ function pullFromHolders(nodes: number, sizeMib: number, more: Partial<Network>,
   return { cluster: cluster.start(layers), layers }
 }
 
-const caseOf = (seed: number, isFaulty: boolean, maxNodes = 12) => randomCase(seed, { maxNodes, isFaulty })
+const caseOf = ({ seed, isFaulty, maxNodes = 12 }: { seed: number; isFaulty: boolean; maxNodes?: number }) =>
+  randomCase(seed, { maxNodes, isFaulty })
 
 /** The rounds of a case, each with its exceeded limits and its lateness against the control. */
 async function judge(one: Case) {
@@ -83,7 +84,7 @@ for (const [duration, scale, maxNodes, sweepSeeds] of [
   ['2 to 5 minutes', 8, 5, longPullSeeds],
 ] as const) {
   describe(`random rollouts of ${duration} on up to ${maxNodes} nodes`, () => {
-    const healthyCase = (seed: number) => scaled(caseOf(seed, false, maxNodes), scale)
+    const healthyCase = (seed: number) => scaled(caseOf({ seed, isFaulty: false, maxNodes }), scale)
     const healthy = judgeOnce(healthyCase)
     testRollouts('without a fault', sweepSeeds, shares.late, healthy)
     test(`without a fault rarely spend over ${maxTrialCopies} copies on trials`, () =>
@@ -93,7 +94,9 @@ for (const [duration, scale, maxNodes, sweepSeeds] of [
         shares.costly,
       ))
 
-    const faulty = judgeOnce((seed) => withEffectiveFault(scaled(caseOf(seed, true, maxNodes), scale)))
+    const faulty = judgeOnce((seed) =>
+      withEffectiveFault(scaled(caseOf({ seed, isFaulty: true, maxNodes }), scale)),
+    )
     testRollouts('with a fault', sweepSeeds, shares.lateIfFaulty, async (seed) => {
       const rounds = (await faulty(seed)).slice(-1)
       assert.ok(rounds[0]?.isHit, `seed ${seed}: the rollout has ended before its fault`)
@@ -108,21 +111,22 @@ for (const [duration, scale, maxNodes, sweepSeeds] of [
 describe('the known lateness does not grow', () => {
   const assertLateness = (one: Case) =>
     assertSweep([one.network.seed], async () => checkLateness(await judge(one)))
-  const healthy = caseOf(72_009, false, 5)
+  const healthy = caseOf({ seed: 72_009, isFaulty: false, maxNodes: 5 })
   test('in a healthy rollout of 22 MiB', () => assertLateness(healthy))
   test('in the same rollout with five times the data', () => assertLateness(scaled(healthy, 5)))
   // This rollout needs too much CPU time for the gate.
   if (isMeasuring)
-    test('after a trial has underestimated a distant registry', () => assertLateness(caseOf(60, true, 8)))
+    test('after a trial has underestimated a distant registry', () =>
+      assertLateness(caseOf({ seed: 60, isFaulty: true, maxNodes: 8 })))
 })
 
 test('a slow node that relays for a remote zone is bypassed without a usable registry', async () => {
-  for (const { misses, late } of await judge(caseOf(144, true)))
+  for (const { misses, late } of await judge(caseOf({ seed: 144, isFaulty: true })))
     assert.deepEqual([misses, late <= lateSeconds], [[], true])
 })
 
 test('peers at a round trip of 646 ms are not left during slow start', async () => {
-  const [first, second] = await judge(caseOf(46, false))
+  const [first, second] = await judge(caseOf({ seed: 46, isFaulty: false }))
   assert.ok(first && second)
   // A known miss: the holder's zone has no third node to test a link with, so it spends the only layer on a trial.
   await assertSweep([46], async () => first)

@@ -137,7 +137,7 @@ describe('config_path of containerd:', () => {
     })
   }
 
-  it('a drop-in of a higher version than the file that imports it, for 2.3', () => {
+  it('for 2.3, rejects a drop-in of a higher version than the file that imports it', () => {
     const main = { path, content: tomlTable('version = 2\n') }
     const dropIn = { path: '/conf.d/99-nvidia.toml', content: tomlTable('version = 4\n') }
     const found = registryResult([main, dropIn], [2, 3], certsDir, 'machine')
