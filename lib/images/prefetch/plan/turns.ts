@@ -23,14 +23,14 @@ export function turnDelayMs(subject: string, self: string, nodes: number, places
   return roundMs * Math.log2(Math.max(1, (share * nodes - gone) / places))
 }
 
-const claimMark = (registry: string, digest: Digest): CatalogMark => ({
+const turnMark = (registry: string, digest: Digest): CatalogMark => ({
   value: 1,
   ...prefetchMark(registry, digestHex(digest), 'download'),
 })
 
 /** The peers in this node's zone that have claimed a turn for a layer. */
 export const downloaders = (cluster: PrefetchCluster, registry: string, digest: Digest) =>
-  cluster.marked(claimMark(registry, digest)).filter(({ peerId }) => cluster.isNear(peerId))
+  cluster.marked(turnMark(registry, digest)).filter(({ peerId }) => cluster.isNear(peerId))
 
 /**
  * The state of a layer in this node's zone. One node at a time brings it into the zone, or reads it from the first holder there,
@@ -87,7 +87,7 @@ export class DownloadTurn {
   claims(isOffered?: (digest: Digest) => boolean): CatalogMark[] {
     if (this.#claimed.length === 0) return []
     const open = this.#claimed.filter(({ digest, holders }) => holders > 0 || !isOffered?.(digest))
-    return [downloadingMark(this.#registry), ...open.map(({ digest }) => claimMark(this.#registry, digest))]
+    return [downloadingMark(this.#registry), ...open.map(({ digest }) => turnMark(this.#registry, digest))]
   }
 
   /** Returns whether the download may start. */
