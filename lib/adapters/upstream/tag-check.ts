@@ -154,6 +154,7 @@ export class TagChecks {
         this.#events.emit('stall', name.registry)
     }, stallMs)
     const usesProbes = options.pull !== undefined || options.hint !== undefined
+    const resultOf = usesProbes ? pullResult : ownResult
     const endsSearch = options.stopsAtLogin ? mayServe : isFinal
     for (;;) {
       const isBusy = attempts.some(({ response, isStalled }) => response === undefined && !isStalled)
@@ -165,8 +166,8 @@ export class TagChecks {
         continue
       }
       const mayEnd = next === undefined && (!isBusy || isFound || isOverdue)
-      const result = mayEnd && (usesProbes ? pullResult : ownResult)(name.registry, attempts, isOverdue)
-      if (result) return result
+      const result = mayEnd ? resultOf(name.registry, attempts, isOverdue) : undefined
+      if (result !== undefined) return result
       change = Promise.withResolvers()
       for (const attempt of attempts)
         if (usesProbes && !attempt.isWatched && needsProbe(attempt, mayEnd)) {

@@ -84,18 +84,18 @@ export class Bootstrap {
     if (isAlone && attempts.responses === 0 && this.#attempt === 0)
       logger.info({ asked: [...attempts.tried] }, 'no other node found yet; retrying')
     this.#attempt = isAlone ? this.#attempt + 1 : 0
-    this.#later(isAlone, attempts.responses > 0)
+    this.#later({ isAlone, hasReached: attempts.responses > 0 })
   }
 
   /**
    * Schedules the next round. After a successful exchange, a quick retry happens only if no member record has arrived.
    */
-  #later(isAlone: boolean, hasReached: boolean): void {
+  #later({ isAlone, hasReached }: { isAlone: boolean; hasReached: boolean }): void {
     const { rng, hasLivePeers } = this.#parts
     const waitMs =
       (isAlone ? backoffMs(this.#attempt - 1, aloneBackoff) : retryIntervalMs) * (0.5 + rng.next())
     this.#timer = setTimeout(() => {
-      if (isAlone && hasReached && hasLivePeers()) this.#later(false, true)
+      if (isAlone && hasReached && hasLivePeers()) this.#later({ isAlone: false, hasReached })
       else this.start()
     }, waitMs)
   }

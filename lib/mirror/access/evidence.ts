@@ -358,12 +358,7 @@ function readVerdicts(rows: unknown, verdicts: Map<string, AccessVerdict>): void
       isVerified: isVerified === true,
       source: typeof source === 'string' ? source : undefined,
       isForbidden: isForbidden === true,
-      standing:
-        isPublic !== true || standing === 'current'
-          ? undefined
-          : standing === 'ended'
-            ? standing
-            : 'provisional',
+      standing: isPublic === true ? savedStanding(standing) : undefined,
     })
   }
 }
@@ -380,4 +375,10 @@ function jsonFile(path: string, what: string, log: Logger): StateFile<Document> 
     return document
   }
   return new StateFile(path, { what, maxSizeBytes: maxEntries * 4_096, encode, decode }, log)
+}
+
+/** Earlier releases saved no standing. */
+function savedStanding(standing: unknown): AccessVerdict['standing'] {
+  if (standing === 'current') return undefined
+  return standing === 'ended' ? standing : 'provisional'
 }

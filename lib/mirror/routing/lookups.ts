@@ -24,6 +24,8 @@ import { createRegistryNames, type RegistryNamesOptions } from './registry-names
 import { fallingBack, type SourceSelector } from './source-selector.ts'
 import { type UnfinishedOptions, withUnfinished } from './unfinished.ts'
 
+type DownloadClaim = NonNullable<LookupQuery['claim']>
+
 export interface LookupOptions extends RegistryNamesOptions, ReferencesOptions, UnfinishedOptions {
   readonly membership: MembershipService
   readonly readAhead?: ReadAhead
@@ -111,29 +113,51 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   }
 
   /** Containerd, or another local client, reads from the store, a spool, peers or else the registry. */
-  async function forClient(blob: BlobName, query: LookupQuery, held: Found | Miss): Promise<LookupAnswer> {
-    const { claim, head, target } = query
-    if (claim === undefined) {
-      const other = held.found || target.kind === 'tag' ? undefined : findInOtherRegistries(blob, options)
-      // Starling's own copies read short pieces, which no rule moves to a faster holder.
-      if (!head && query.fromStarling && held.found)
-        return { ...held, candidates: selector.fastestFirst(held.candidates) }
-      if (!head) return other ?? held
-      beginPull(blob, other ?? held)
-      return selector.withoutAvoided(blob, other ?? held, 'head')
-    }
+  function forClient(blob: BlobName, query: LookupQuery, held: Found | Miss): Promise<LookupAnswer> {
+    return query.claim === undefined ? withoutClaim(blob, query, held) : forDownload(blob, query.claim, held)
+  }
 
+  /** A request without a claim takes part in no flight, so only complete copies serve it. */
+  async function withoutClaim(blob: BlobName, query: LookupQuery, held: Found | Miss): Promise<LookupAnswer> {
+    const mayBeElsewhere = !held.found && query.target.kind !== 'tag'
+    const elsewhere = mayBeElsewhere ? findInOtherRegistries(blob, options) : undefined
+    const answer = elsewhere ?? held
+    if (query.head) {
+      beginPull(blob, answer)
+      return selector.withoutAvoided(blob, answer, 'head')
+    }
+    // Starling's own copies read short pieces, which no rule moves to a faster holder.
+    if (query.fromStarling && held.found)
+      return { ...held, candidates: selector.fastestFirst(held.candidates) }
+    return answer
+  }
+
+  /** Decides between the store, another turn in containerd's queue, the registry and the cluster. */
+  async function forDownload(
+    blob: BlobName,
+    claim: DownloadClaim,
+    held: Found | Miss,
+  ): Promise<LookupAnswer> {
     const isShared = !isExcluded(blob.registry, blob.repository)
     const isStored = held.found && held.source === 'store'
     // An index leads to one manifest for each platform, and each of those images has its own leader.
     if (claim.isManifest) flights.beginPull(blob)
     const step = claim.isSpooled ? undefined : await selector.requested(blob, claim, isStored)
     if (isStored) return held
+    if (step === undefined) return fromCluster(blob, claim, held, isShared)
     if (step === 'requeue') return requeued(blob)
     if (step === 'trial' || step === 'cpu-starved') readAhead?.spools.drop(blob.digest, true)
     if (step === 'trial' && isShared) await flights.lead(blob)
-    if (step !== undefined) return fallingBack(blob, leaveReasons[step])
+    return fallingBack(blob, leaveReasons[step])
+  }
 
+  /** Tries a spool, then a flight or the holders, and then the holders under another registry. */
+  async function fromCluster(
+    blob: BlobName,
+    claim: DownloadClaim,
+    held: Found | Miss,
+    isShared: boolean,
+  ): Promise<LookupAnswer> {
     const holders = await selector.withoutAvoided(blob, selector.withAwaited(blob, held))
     const filled = claim.isSpooled ? readAhead?.spools.named(blob) : undefined
     if (claim.isSpooled && filled === undefined)

@@ -9,6 +9,7 @@ import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { within } from '../../base/system/within.ts'
 import { adviceOn, type OutageProof } from '../../mirror/access/namespace-access.ts'
+import type { ImageReason } from '../../mirror/access/rules/image-access.ts'
 import type { Authorization } from './explain-outcome.ts'
 import { type Step, stepsOf } from './explain-step.ts'
 import { outlookDetails } from './outage-outlook.ts'
@@ -68,6 +69,12 @@ const noResponse: ImageProbe = {
   problem: `no response within ${probeWaitMs / 1000} s`,
 }
 
+function whyNotPublic(reason: ImageReason, problem: string | undefined): string {
+  if (reason === 'import-not-shared' || reason === 'hosts-unknown') return outlookDetails[reason]
+  if (reason !== 'unverified') return 'it is private, or deleted from the registry'
+  return problem === undefined ? 'it is not known to be public' : `it is not known to be public (${problem})`
+}
+
 /** Explains how a pull of a private image is authorized. Returns undefined for a public image. */
 export async function explainPrivate(
   { registry, repository, tag = 'latest', digest }: Reference,
@@ -98,13 +105,7 @@ export async function explainPrivate(
   }
   const problem = imageAccess.unverified().find((known) => known.registry === registry)?.problem
   const isUnknown = mode !== 'list' && (reason === 'unverified' || reason === 'hosts-unknown')
-  const evidence =
-    reason === 'unverified'
-      ? `it is not known to be public${problem === undefined ? '' : ` (${problem})`}`
-      : reason === 'import-not-shared' || reason === 'hosts-unknown'
-        ? outlookDetails[reason]
-        : 'it is private, or deleted from the registry'
-  const why = mode === 'list' ? 'it matches the private setting' : evidence
+  const why = mode === 'list' ? 'it matches the private setting' : whyNotPublic(reason, problem)
   const who =
     isUnknown && !isHeld
       ? `no node has it, so ${registry} decides whether the pull needs credentials`

@@ -23,11 +23,10 @@ export function* serveFetch(state: ReplicaState, wants: readonly InventoryWant[]
     const checkpoint = entry?.checkpoint
     if (entry === undefined || checkpoint === undefined || compareAge(checkpoint, want) <= 0) continue
     if (sentBytes >= answerBytes) return
-    const buckets = want.proofOnly
-      ? []
-      : want.buckets === undefined
-        ? undefined
-        : differingBuckets(shortBucketHashes(bucketsOf(state, entry)), want.buckets)
+    // Without the peer's hashes, it gets the complete inventory.
+    const differing = () =>
+      want.buckets && differingBuckets(shortBucketHashes(bucketsOf(state, entry)), want.buckets)
+    const buckets = want.proofOnly ? [] : differing()
     const head = encodeAnswer({ kind: 'inventory', shortId: want.shortId, checkpoint, buckets })
     sentBytes += head.length
     const content = contentFrames(state, entry, buckets)

@@ -338,7 +338,8 @@ export class ImportReconciler {
       const key = keyOf(state.build)
       const [pin, tag] = ['pin', 'tag'].map((type) => this.#failures.get(`${type} ${key}`)?.message)
       const isOutdated = state.outdatedMs >= 0
-      const failure = isOutdated ? tag : state.pinned.includes(self ?? '') ? undefined : pin
+      const pinFailure = state.pinned.includes(self ?? '') ? undefined : pin
+      const failure = isOutdated ? tag : pinFailure
       return {
         ...state,
         isPending:

@@ -94,9 +94,10 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageM
   const current = termsOf(policy, image, wallMs)
   const overdue =
     current === undefined && held?.copy.reason === 'use' ? lastTermsOf(policy, image, wallMs) : undefined
-  const terms = current ?? (overdue && (mayRun || !node.mayExpire(image)) ? overdue : undefined)
-  const isSurplus =
-    terms !== undefined && (held?.isIntact ? keepers.indexOf(self) : keepers.length) >= terms.copies
+  const isProlonged = overdue !== undefined && (mayRun || !node.mayExpire(image))
+  const terms = isProlonged ? overdue : current
+  const precedingCopies = held?.isIntact ? keepers.indexOf(self) : keepers.length
+  const isSurplus = terms !== undefined && precedingCopies >= terms.copies
   const role = isSurplus ? 'surplus' : others.length > 0 ? 'second' : 'last'
   const standing = { role, isRunning: mayRun, isUnsure: nowMs < memory.absentUntilMs } as const
   const common = { terms, keepers, standing, isRunning }

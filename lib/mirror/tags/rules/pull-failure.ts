@@ -60,11 +60,8 @@ export function diagnose(facts: FailureFacts, state: 'down' | 'recovered' | 'oth
 
 function ofPart({ registry, step, isHeld }: FailureFacts, isDown: boolean): Explanation {
   const part = step === 'layer' ? 'one of its layers' : 'its manifest'
-  const reason = isHeld
-    ? `no peer has served ${part}`
-    : step === 'layer'
-      ? 'one of its layers is missing on every node'
-      : `no node has ${part}`
+  const missing = step === 'layer' ? 'one of its layers is missing on every node' : `no node has ${part}`
+  const reason = isHeld ? `no peer has served ${part}` : missing
   if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport() }
   return {
     reason: `${reason}, and ${registry} does not serve it`,

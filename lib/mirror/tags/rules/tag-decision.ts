@@ -84,7 +84,8 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
   }
   // Containerd may wait for a silent registry for ever.
   const usesCluster = entry === undefined ? predictsFailure(check, facts) : 'isSilent' in check
-  return (usesCluster ? unchecked : delegated)(problemOf(registry, check))
+  const problem = problemOf(registry, check)
+  return usesCluster ? unchecked(problem) : delegated(problem)
 }
 
 /** Without a second entry, Starling never learns containerd's result, so its own request stands in for it. */
