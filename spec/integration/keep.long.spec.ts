@@ -239,7 +239,10 @@ describe('the images that have run', { skip: skipLab }, () => {
     front.forget()
     await runBriefly(lab.node(0), name)
     // The first node has a copy of its own blobs, and another node a copy from that peer.
-    assert.ok((await keepersOf(image)).includes(lab.node(0)))
+    const keepers = await keepersOf(image)
+    assert.ok(keepers.includes(lab.node(0)))
+    for (const node of keepers)
+      assert.deepEqual(new Set(image.blobs.keys()).difference(new Set(await keptObjects(node))), new Set())
     assert.deepEqual(
       front.requests().filter((request) => request.startsWith('GET blobs')),
       [],
