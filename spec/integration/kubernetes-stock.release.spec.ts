@@ -1,16 +1,30 @@
 import assert from 'node:assert/strict'
-import { writeFile } from 'node:fs/promises'
+import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { containerdReleases, newestContainerd } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
-import { refusePod, registryName, runPod, startKubernetes } from '../support/kube/cluster.ts'
-import { importImage, nodeImage, nodeReference, sleepingImage } from '../support/kube/images.ts'
+import { starlingReference } from '../support/kube/chart.ts'
+import {
+  type KubeCluster,
+  refusePod,
+  registryName,
+  runPod,
+  startKubernetes,
+} from '../support/kube/cluster.ts'
+import {
+  importImage,
+  nodeImage,
+  nodeReference,
+  sleepingImage,
+  starlingImage,
+} from '../support/kube/images.ts'
 import { eksLayout, kindLayout, type Layout, talosLayout } from '../support/kube/layouts.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
-import { failingOutput, openWorkstation } from '../support/kube/workstation.ts'
+import { failingOutput, openWorkstation, type Shell } from '../support/kube/workstation.ts'
+import { codeBlocks } from '../support/manual.ts'
 import { htpasswd, pullSecret } from '../support/upstream-registry.ts'
 
 const programs = await findKubernetes()
@@ -28,6 +42,29 @@ async function start(undo: AsyncDisposableStack, layout: Layout) {
   return { cluster, shell: await openWorkstation(cluster, programs) }
 }
 
+/** A private image needs its secret, gets two kept copies, and starts on the second node while its registry is down. */
+async function sharePrivateImage(cluster: KubeCluster, shell: Shell): Promise<void> {
+  const [first, second] = cluster.machines as [KubeMachine, KubeMachine]
+  const htpasswdFile = join(cluster.dir, 'htpasswd')
+  await writeFile(htpasswdFile, htpasswd)
+  const upstream = await cluster.startRegistry({ port: 5446, htpasswdFile })
+  const content = await sleepingImage('stock', 200_000)
+  await upstream.store('team/app', '1', content)
+  const stringData = { '.dockerconfigjson': JSON.stringify({ auths: { [privateHost]: pullSecret } }) }
+  const secret = { metadata: { name: 'pull' }, type: 'kubernetes.io/dockerconfigjson', stringData }
+  await cluster.control.apply(JSON.stringify({ apiVersion: 'v1', kind: 'Secret', ...secret }))
+  const [image, spec] = [`${privateHost}/team/app:1`, { imagePullSecrets: [{ name: 'pull' }] }]
+  await runPod(cluster, 'first', { image, on: first, spec })
+  await refusePod(cluster, 'without-secret', { image, on: second })
+  const isKept = async () => {
+    const images: ImageView[] = JSON.parse(await shell('kubectl starling images -o json'))
+    return images.some(({ digest, kept }) => digest === content.root.digest && kept?.by.length === 2)
+  }
+  await eventually(isKept, { timeoutMs: 180_000, intervalMs: 3000 })
+  await upstream.stop()
+  await runPod(cluster, 'second', { image, on: second, spec })
+}
+
 describe('nodes with the containerd settings of a platform', {
   skip: 'missing' in programs && programs.missing,
 }, () => {
@@ -40,18 +77,10 @@ describe('nodes with the containerd settings of a platform', {
     it(`share a private image after one installation on ${name}`, { skip }, async () => {
       await using undo = new AsyncDisposableStack()
       const { cluster, shell } = await start(undo, layout)
-      const [first, second] = cluster.machines as [KubeMachine, KubeMachine]
+      const [, second] = cluster.machines as [KubeMachine, KubeMachine]
       const processes = () =>
         Promise.all(cluster.machines.map((one) => one.type('cat', '/run/containerd.pid')))
       const before = await processes()
-      const htpasswdFile = join(cluster.dir, 'htpasswd')
-      await writeFile(htpasswdFile, htpasswd)
-      const upstream = await cluster.startRegistry({ port: 5446, htpasswdFile })
-      const content = await sleepingImage('stock', 200_000)
-      await upstream.store('team/app', '1', content)
-      const stringData = { '.dockerconfigjson': JSON.stringify({ auths: { [privateHost]: pullSecret } }) }
-      const secret = { metadata: { name: 'pull' }, type: 'kubernetes.io/dockerconfigjson', stringData }
-      await cluster.control.apply(JSON.stringify({ apiVersion: 'v1', kind: 'Secret', ...secret }))
 
       const output = await shell('kubectl starling install --yes 2>&1')
       assert.doesNotMatch(output, /CONFIG_PATH|LAYERS_/)
@@ -59,16 +88,7 @@ describe('nodes with the containerd settings of a platform', {
         await second.type('cat', '/var/log/containerd.log'),
         /install-check.*returns image reference/,
       )
-      const [image, spec] = [`${privateHost}/team/app:1`, { imagePullSecrets: [{ name: 'pull' }] }]
-      await runPod(cluster, 'first', { image, on: first, spec })
-      await refusePod(cluster, 'without-secret', { image, on: second })
-      const isKept = async () => {
-        const images: ImageView[] = JSON.parse(await shell('kubectl starling images -o json'))
-        return images.some(({ digest, kept }) => digest === content.root.digest && kept?.by.length === 2)
-      }
-      await eventually(isKept, { timeoutMs: 180_000, intervalMs: 3000 })
-      await upstream.stop()
-      await runPod(cluster, 'second', { image, on: second, spec })
+      await sharePrivateImage(cluster, shell)
 
       const labels = () => second.type('ctr', '-n', 'k8s.io', 'content', 'ls')
       assert.match(await labels(), /gc\.ref\.content\.starling/)
@@ -83,6 +103,23 @@ describe('nodes with the containerd settings of a platform', {
       assert.deepEqual(await processes(), before)
     })
   }
+
+  it("share a private image after the manual's installation with Helm alone", async (test) => {
+    await using undo = new AsyncDisposableStack()
+    const { cluster, shell } = await start(undo, eksLayout(3))
+    await importImage(cluster.machines, starlingReference, await starlingImage())
+    const missing = join(cluster.dir, 'missing')
+    await mkdir(missing)
+    for (const name of ['node', 'npm'])
+      await writeFile(join(missing, name), '#!/bin/sh\nexit 127\n', { mode: 0o755 })
+    const [commands = ''] = codeBlocks('docs/install/kubernetes.md', 'sh', 'With Helm alone')
+    const output = await shell(
+      `PATH=${missing}:$PATH\n${commands.replace('registry.example.com', registryName)}`,
+    )
+    test.diagnostic(output)
+    assert.doesNotMatch(output, /WARNING/)
+    await sharePrivateImage(cluster, shell)
+  })
 
   it('need only config_path on kind before containerd 2.2', { skip: hasDefaultPath }, async () => {
     await using undo = new AsyncDisposableStack()

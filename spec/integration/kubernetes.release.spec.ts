@@ -142,7 +142,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     assert.deepEqual(named, ['host namespaces', 'hostPath volumes', 'hostPort', 'seLinuxOptions'], stderr)
     const remedy =
       /kubectl (label .*pod-security.*)/.exec(
-        codeBlocks('docs/install/kubernetes.md', 'sh', 'With an image of your own').join(),
+        codeBlocks('docs/install/kubernetes.md', 'sh', 'With Helm alone').join(),
       )?.[1] ?? ''
     await kubectl(...remedy.replace('starling', 'baseline').split(' '))
     await eventually(

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { parse, parseAllDocuments } from 'yaml'
+import { recommendedValues, recommendedValuesFile } from '../../scripts/recommended-values.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
 import { installedSettings, installedValues, managedHosts } from '../support/installed.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -36,14 +38,25 @@ function flatten(value: unknown, path: readonly string[] = []): string[] {
   return Object.entries(value).flatMap(([key, inner]) => flatten(inner, [...path, key]))
 }
 
+const skip = 'missing' in helm && helm.missing
+
+async function render(...args: readonly string[]): Promise<string> {
+  const input = JSON.stringify({ ...installedValues, program: undefined })
+  const given = ['--set', 'image.repository=starling,trust.existingSecret=keys']
+  const words = ['template', 'starling', chart, ...args, ...given]
+  return (await runOrFail('path' in helm ? helm.path : 'helm', words, { input })).stdout
+}
+
 it('the suites on faults, outages and access have every setting of a new installation', {
-  skip: 'missing' in helm && helm.missing,
+  skip,
 }, async () => {
-  const input = JSON.stringify({ ...installedValues, program: undefined, image: { repository: 'starling' } })
-  const args = ['template', 'starling', chart, '--values', '-', '--set', 'trust.existingSecret=keys']
-  const { stdout } = await runOrFail('path' in helm ? helm.path : 'helm', args, { input })
-  const [text = ''] = parseAllDocuments(stdout).flatMap(
+  const [text = ''] = parseAllDocuments(await render('--values', '-')).flatMap(
     (document) => (document.toJS() as Manifest).stringData?.['config.yaml'] ?? [],
   )
   assert.deepEqual(flatten({ ...installedSettings, ...managedHosts }).sort(), flatten(parse(text)).sort())
+})
+
+it('recommended.yaml renders the objects of a new installation', { skip }, async () => {
+  assert.equal(readFileSync(recommendedValuesFile, 'utf8'), recommendedValues(), 'run npm run docs:settings')
+  assert.equal(await render('--values', recommendedValuesFile), await render('--values', '-'))
 })

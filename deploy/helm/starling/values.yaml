@@ -1,3 +1,5 @@
+# recommended.yaml has the settings of `kubectl starling install`, which differ from these defaults.
+
 # Starling's container image.
 image:
   # An image from the Dockerfile. It is required unless you use `kubectl starling install`.
