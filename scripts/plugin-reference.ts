@@ -16,7 +16,7 @@ const introduction = `# kubectl starling
 The kubectl plugin runs Starling's commands in its pods, from a Linux or macOS workstation. To enable it, add a clone's \`bin\` directory to your \`PATH\`,
 or copy the script \`bin/kubectl-starling\` there. Only \`install\`, \`uninstall\`, \`pause\`, \`resume\`, \`rollback\` and \`repair\` need Node.js and the rest of the clone or package.
 
-You need the \`edit\` role in Starling's namespace, which amounts to [root on every node](../internals/threat-model.md#installation-methods).
+You need the \`edit\` role in Starling's namespace, which amounts to [root on every node](security-review.md).
 \`import\` and \`remove\` need a plugin of the same version as the pods.`
 
 /** What the plugin's script changes about a command that it runs in a pod. */

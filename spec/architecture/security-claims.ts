@@ -5,6 +5,7 @@ export const securityPages: readonly string[] = [
   'docs/guides/proxy.md',
   'docs/internals/threat-model.md',
   'docs/reference/access-rules.md',
+  'docs/reference/security-review.md',
 ]
 
 /** The specs that enforce each claim of those pages, by section. Each is named by its path in spec/, without suffixes. */
@@ -102,11 +103,22 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'cluster/trust/kubelet-names',
     ],
   },
-  'what-pods-and-other-unauthenticated-clients-can-reach': {
+  pods: { 'The list is complete': ['packaging/security-review'] },
+  privileges: { 'The list is complete, and each setting removes its entry': ['packaging/security-review'] },
+  'host-paths': { 'The list is complete, and each setting removes its entry': ['packaging/security-review'] },
+  'kubernetes-permissions': {
+    'The list is complete, and each setting removes its entry': ['packaging/security-review'],
+  },
+  'your-own-account': { 'The installer checks these permissions': ['packaging/security-review'] },
+  'outgoing-connections': { "Only containerd's hosts are contacted": ['integration/registry-hosts'] },
+  ports: {
+    'The list is complete, and each setting removes its entry': ['packaging/security-review'],
     'Gossip and the registry API reveal nothing': ['integration/gates'],
-    'The join API reveals only the CA certificates': ['cluster/supervisor/endpoint'],
     'The health port reveals only readiness and metrics': ['node/ops/probe-server'],
     'The plain mirror serves no private image': ['mirror/routing/private-images'],
+  },
+  'unauthenticated-clients': {
+    'The join API reveals only the CA certificates': ['cluster/supervisor/endpoint'],
     'Floods lock no member out': [
       'integration/flood',
       'integration/strangers',
@@ -170,6 +182,7 @@ export const sectionsWithoutClaims: readonly string[] = [
   'set-the-proxy',
   'what-to-decide',
   'threat-model',
+  'security-review',
   'compromised-nodes',
   'with-static-certificates',
   'afterwards',
