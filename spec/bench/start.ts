@@ -1,5 +1,4 @@
 import { glob, readFile, stat } from 'node:fs/promises'
-import { unpackLines } from '../../lib/adapters/containerd-config/unpack-advice.ts'
 import { type LazyLab, startLazyLab } from '../integration/lazy-lab.ts'
 import { newestContainerd } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
@@ -92,15 +91,9 @@ export async function startOnce(
   return result
 }
 
-/** Whether `starling check` would suggest parallel unpacking for the containerd of the tests. */
-async function canUnpackInParallel(): Promise<boolean> {
-  const [major = 0, minor = 0, patch] = (await newestContainerd()).version?.split('.').map(Number) ?? []
-  return unpackLines([], [major, minor], patch).length > 0
-}
-
 export const start: Benchmark = {
   name: 'start',
-  title: 'Time from a pull to the end of a short Python program, with faster unpacking and lazy pulls',
+  title: 'Time from a pull to the end of a short Python program, with and without lazy pulls',
   async run(log, { quick, rounds = quick ? 1 : 3 }): Promise<Table> {
     const missing = await skipWithoutSoci()
     if (missing) throw new Error(missing)
@@ -123,8 +116,6 @@ export const start: Benchmark = {
       ])
     }
     await measure('Default settings', () => scene.useSettings({}))
-    if (await canUnpackInParallel())
-      await measure('Parallel unpacking', () => scene.useSettings({}, { max_concurrent_unpacks: 3 }))
     await measure('Lazy pull with SOCI', () => scene.useSoci(), 'soci')
     const sizeMib = round(image.layers.reduce((sum, { size }) => sum + size, 0) / mib, 0)
     const tools = ['igzip', 'unpigz'].filter((tool) => findProgram(tool) !== undefined)

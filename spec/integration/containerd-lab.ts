@@ -103,7 +103,7 @@ export async function startUpstream(dir: string, address: string, kind: Registry
 }
 
 /** Waits until a node has reconnected to its restarted containerd. */
-async function waitStore(starling: ClusterNode): Promise<void> {
+export async function waitStore(starling: ClusterNode): Promise<void> {
   if (!starling.running) return
   const isBack = async () => (await starling.ops<StatusView>('status')).store.state === 'connected'
   await eventually(isBack, { timeoutMs: 20_000, what: `${starling.name} is at its containerd` })

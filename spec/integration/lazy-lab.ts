@@ -34,8 +34,8 @@ export interface LazyLab extends AsyncDisposable {
   readonly reader: LabNode
   /** Pushes an image with a SOCI index, and stores it on the holder. Returns its name once a running holder has announced it. */
   publish(target: string, image: TestImage): Promise<string>
-  /** Restarts the reader's containerd with these settings of CRI and of the transfer service. */
-  useSettings(images: object, transfer?: object): Promise<void>
+  /** Restarts the reader's containerd with these settings of CRI. */
+  useSettings(images: object): Promise<void>
   /** Starts SOCI on the reader with the manual's settings and an empty cache, and makes CRI use it. Returns its process ID. */
   useSoci(): Promise<number>
   /** Restarts the reader's Starling with this `transfer` section. */
@@ -90,10 +90,9 @@ export async function startLazyLab(config: object = {}): Promise<LazyLab> {
     await runOrFail(file, words, { env })
   }
 
-  async function useSettings(images: object, transfer: object = {}): Promise<void> {
+  async function useSettings(images: object): Promise<void> {
     const settings = parse(original) as { plugins: Record<string, object> }
     Object.assign(settings.plugins[criPlugins.images] ?? {}, images)
-    Object.assign(settings.plugins['io.containerd.transfer.v1.local'] ?? {}, transfer)
     const proxies = existsSync(socket)
       ? { proxy_plugins: { soci: { type: 'snapshot', address: socket } } }
       : {}

@@ -68,7 +68,7 @@ async function repositoryUri(): Promise<string> {
 }
 
 /**
- * Unpacks the programs of a suite's packages into `target`, using separate package lists so that the system is unchanged. Concurrent
+ * Unpacks the programs and shared libraries of a suite's packages into `target`, using separate package lists so that the system is unchanged. Concurrent
  * runs are safe, because the directory appears atomically.
  */
 export async function fetchPrograms(names: readonly string[], suite: string, target: string): Promise<void> {
@@ -100,7 +100,10 @@ export async function fetchPrograms(names: readonly string[], suite: string, tar
       await runOrFail('dpkg-deb', ['--extract', file, 'root'], options)
     const programs = join(dir, 'programs')
     await mkdir(programs)
-    for (const file of globSync('root/usr/{bin,sbin,libexec/docker/cli-plugins}/*', { cwd: dir }))
+    for (const file of globSync(
+      ['root/usr/{bin,sbin,libexec/docker/cli-plugins}/*', 'root/usr/lib/*/lib*.so.*'],
+      { cwd: dir },
+    ))
       await rename(join(dir, file), join(programs, basename(file)))
     await rename(programs, target).catch(async (error: unknown) => {
       if (!existsSync(target)) throw error

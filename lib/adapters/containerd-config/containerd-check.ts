@@ -16,6 +16,7 @@ import {
 import { type ContainerdFacts, containerdLines } from './containerd-results.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { askCriSettings } from './cri-status.ts'
+import { findIgzip } from './decoder-advice.ts'
 import { isInSnapRevision, snapRevisionAdvice } from './microk8s.ts'
 import { askContainerd, type RunningContainerd } from './running-containerd.ts'
 
@@ -56,7 +57,9 @@ export async function containerdCheck(
     )
     lines.push({ what: 'containerd', ...result })
   }
-  const facts = { certsDir, place: deploymentKind(), lazyPulls, retainLayers, patch: running?.patch }
+  const place = deploymentKind()
+  const igzip = await findIgzip(place)
+  const facts = { certsDir, place, lazyPulls, retainLayers, igzip, patch: running?.patch }
   const found = file ?? (await firstReadable(containerdConfigFiles(socket)))
   if (found === undefined) return [...lines, ...(await linesWithoutFile(socket, facts, running?.version))]
   const files = await readContainerdFiles(found)
@@ -71,7 +74,7 @@ export async function containerdCheck(
 /** Falls back to the settings that containerd reports over CRI, when no config.toml is visible. */
 async function linesWithoutFile(
   socket: string,
-  facts: Pick<ContainerdFacts, 'certsDir' | 'place' | 'lazyPulls' | 'retainLayers' | 'patch'>,
+  facts: Pick<ContainerdFacts, 'certsDir' | 'place' | 'lazyPulls' | 'retainLayers' | 'igzip' | 'patch'>,
   version = likelyVersion(undefined),
 ): Promise<CheckLine[]> {
   const isInPod = facts.place === 'pod'

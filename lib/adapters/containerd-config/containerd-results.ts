@@ -11,6 +11,7 @@ import type { Place } from '../../base/system/deployment-kind.ts'
 import { discardedIn, transferConfigPath } from './containerd-config.ts'
 import type { TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
+import { decoderLines, type IgzipState } from './decoder-advice.ts'
 import { mismatchRemedy, readsFolder, registryResult, remedyOf } from './registry-advice.ts'
 import { unpackLines } from './unpack-advice.ts'
 
@@ -26,6 +27,7 @@ export interface ContainerdFacts {
   readonly isLoaded?: boolean
   /** The patch version of the running containerd. */
   readonly patch?: number | undefined
+  readonly igzip?: IgzipState | undefined
   /** The value of `transfer.lazyPulls`. */
   readonly lazyPulls?: boolean | undefined
   readonly retainLayers?: boolean | undefined
@@ -40,6 +42,7 @@ export function containerdLines({
   place,
   isLoaded,
   patch,
+  igzip,
   lazyPulls = false,
   retainLayers = false,
 }: ContainerdFacts): CheckLine[] {
@@ -72,7 +75,9 @@ export function containerdLines({
     ...(lazySnapshotter === undefined
       ? []
       : [{ what: 'snapshotter', ...lazyLayers(lazySnapshotter, lazyPulls) }]),
-    ...unpackLines(files, version, patch, templates),
+    ...unpackLines(files, version, patch),
+    // A platform that configures the mirror itself, such as GKE, allows no packages either.
+    ...(certsDir === undefined ? [] : decoderLines(igzip, version, files[0]?.path)),
   ]
 }
 

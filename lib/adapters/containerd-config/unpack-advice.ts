@@ -1,5 +1,4 @@
 import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
-import { sourceOfGenerated, type TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings, table } from './cri-settings.ts'
 
 const transferPlugin = 'io.containerd.transfer.v1.local'
@@ -11,14 +10,14 @@ const transferPlugin = 'io.containerd.transfer.v1.local'
 const firstSafePatch: Readonly<Record<number, number>> = { 2: 4, 3: 1 }
 
 /**
- * Suggests parallel unpacking where it is safe and CRI would use it, and warns where it is enabled but unsafe.
+ * Mentions parallel unpacking where CRI could use it, and warns where it is enabled but defective. It offers no lines to copy, because
+ * a directory that a layer uses without listing it then gets the mode 0755 and the owner root.
  * @param patch the patch version of the running containerd
  */
 export function unpackLines(
   files: readonly ConfigFile[],
   version: ContainerdVersion,
   patch: number | undefined,
-  templates: readonly TemplateFacts[] = [],
 ): CheckLine[] {
   const [major, minor] = version
   const { snapshotter, usesTransferService, disabled } = criSettings(files, version)
@@ -39,8 +38,7 @@ export function unpackLines(
     ]
   }
   if (patch < safePatch || unpacks !== undefined) return []
-  const file = files[0]?.path ?? "containerd's config.toml"
-  const { source = file, service = 'containerd' } = sourceOfGenerated(file, templates) ?? {}
-  const detail = `layers are unpacked one at a time; to start containers sooner, add these lines to ${source} and restart ${service}`
-  return [{ what, ...ok(detail), lines: [`[plugins.'${transferPlugin}']`, 'max_concurrent_unpacks = 3'] }]
+  const detail =
+    "layers are unpacked one at a time; parallel unpacking is faster, but can change the permissions of an image's directories; see docs/guides/faster-starts.md#parallel-unpacking"
+  return [{ what, ...ok(detail) }]
 }

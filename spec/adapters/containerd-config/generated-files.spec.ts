@@ -17,7 +17,6 @@ function adviceFor(what: string, path: string, images: object, more: Partial<Con
 
 describe('advice for a generated config.toml', () => {
   const faults = {
-    unpacking: {},
     'config_path of CRI': {},
     'unpacked layers': { discard_unpacked_layers: true },
   }
@@ -38,7 +37,11 @@ describe('advice for a generated config.toml', () => {
   it('names an existing template, which a new one would hide', () => {
     const file = `${k3sDir}/config.toml.tmpl`
     const templates = [{ file, usesBase: true, configPath: undefined, discardsLayers: false }]
-    assert.ok(adviceFor('unpacking', `${k3sDir}/config.toml`, {}, { templates }).includes(file))
+    assert.ok(
+      adviceFor('unpacked layers', `${k3sDir}/config.toml`, faults['unpacked layers'], {
+        templates,
+      }).includes(file),
+    )
   })
 })
 

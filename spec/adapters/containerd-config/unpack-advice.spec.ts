@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { parse } from 'smol-toml'
 import { unpackLines } from '../../../lib/adapters/containerd-config/unpack-advice.ts'
+import { codeBlocks } from '../../support/manual.ts'
 
 const images = (setting: string) => `[plugins.'io.containerd.cri.v1.images']\n${setting}`
 const unpacks = (count: number) =>
@@ -32,11 +33,25 @@ for (const [title, version, text, expected] of [
 ] as const) {
   it(`parallel unpacking, ${title}: ${expected ?? 'no advice'}`, () => {
     const line = lineOf(version, text)
-    assert.equal(line?.lines === undefined ? (line?.code ?? line?.verdict) : 'suggestion', expected)
+    assert.equal(
+      line?.detail.includes('docs/guides/faster-starts.md') ? 'suggestion' : (line?.code ?? line?.verdict),
+      expected,
+    )
   })
 }
 
-it('the suggested lines enable parallel unpacking', () => {
-  const line = lineOf('2.3.4', lineOf('2.3.4', '')?.lines?.join('\n') ?? '')
-  assert.deepEqual([line?.verdict, line?.lines], ['ok', undefined])
+it('offers no lines to copy, because parallel unpacking can change permissions', () => {
+  assert.equal(lineOf('2.3.4', '')?.lines, undefined)
+})
+
+it("the manual's lines enable parallel unpacking, also where CRI pulled locally", () => {
+  const [lines = ''] = codeBlocks('docs/guides/faster-starts.md', 'toml', 'Parallel unpacking')
+  const files = [images('use_local_image_pull = true\ndiscard_unpacked_layers = true'), lines].map(
+    (text) => ({
+      path: 'config.toml',
+      content: parse(`version = 3\n${text}`),
+    }),
+  )
+  // Only a containerd that unpacks in parallel gets this warning.
+  assert.equal(unpackLines(files, [2, 3], 0)[0]?.code, 'UNPACKING_UNSAFE')
 })
