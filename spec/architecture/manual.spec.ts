@@ -68,6 +68,20 @@ it('the manual has the code blocks that the slow specs run', () => {
     assert.doesNotThrow(() => codeBlocks(page, language, heading))
 })
 
+it('each of these defaults is explained on one page, to which the others link', () => {
+  const defaults = {
+    'docs/guides/keep.md': /35 days/,
+    'docs/concepts/tags.md': /(?:about|full|own|over|first) 25 s/,
+    'docs/guides/disk-space.md': /16 GiB|10 % of (?:the|each)/,
+    'docs/start/requirements.md': /limit of 512 MiB/,
+  }
+  for (const [page, pattern] of Object.entries(defaults))
+    assert.deepEqual(
+      filesOf('README.md', 'docs/**/*.md').filter((file) => pattern.test(read(file))),
+      [page],
+    )
+})
+
 it('the benchmark chart matches its table', () => {
   assert.equal(readFileSync(chartFile, 'utf8'), benchmarkChart(), 'run npm run docs:chart')
 })
