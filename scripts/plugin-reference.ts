@@ -15,6 +15,7 @@ const introduction = `# kubectl starling
 
 The kubectl plugin runs Starling's commands in its pods, from a Linux or macOS workstation. To enable it, add a clone's \`bin\` directory to your \`PATH\`,
 or copy the script \`bin/kubectl-starling\` there. Only \`install\`, \`uninstall\`, \`pause\`, \`resume\`, \`rollback\` and \`repair\` need Node.js and the rest of the clone or package.
+Those six prompt on a terminal, unless you pass \`--yes\`. Each command's \`--help\` may add examples.
 
 You need the \`edit\` role in Starling's namespace, which amounts to [root on every node](security-review.md).
 \`import\` and \`remove\` need a plugin of the same version as the pods.`
@@ -31,6 +32,13 @@ const differences: Readonly<Record<string, string>> = {
 
 const silent = { write() {}, note() {}, setExitCode() {} }
 const textBlock = (text: string) => `\`\`\`text\n${text}\`\`\``
+
+/** Omits the examples, and the options that the usage text or the introduction describes. */
+const shortened = (help: string) =>
+  help
+    .replace(/^Usage: [\w ]+ \[options\]\n\n/, '')
+    .replace(/^ {2}(?:-h, --help|-n, --namespace|-y, --yes +do not prompt on a terminal$).*\n/gm, '')
+    .replace(/\nExamples:\n.*/s, '')
 
 export const pluginUsage = () =>
   execFileSync('sh', [join(projectDir, 'bin/kubectl-starling')], { encoding: 'utf8' })
@@ -53,13 +61,16 @@ export function pluginReference(): string {
   const commands = pluginCommands(usage)
   const sections = commands
     .filter(({ isOwn }) => isOwn)
-    .flatMap(({ name, command }) => [`## kubectl starling ${name}`, textBlock(helpOf(command))])
-  const rows = commands
-    .filter(({ isOwn }) => !isOwn)
-    .map(({ name }) => `| [\`${name}\`](commands.md#starling-${name}) | ${differences[name] ?? 'None'} |`)
+    .flatMap(({ name, command }) => [`## kubectl starling ${name}`, textBlock(shortened(helpOf(command)))])
+  const links = (isDifferent: boolean) =>
+    commands
+      .filter(({ isOwn, name }) => !isOwn && name in differences === isDifferent)
+      .map(({ name }) => ({ name, link: `[\`${name}\`](commands.md#starling-${name})` }))
+  const rows = links(true).map(({ name, link }) => `| ${link} | ${differences[name]} |`)
+  const same = links(false).map(({ link }) => link)
   const others = [
     '## Other commands',
-    'These commands have the same options as on a node.',
+    `These commands work as on a node: ${same.join(', ')}. The others have the same options, and these differences:`,
     ['| Command | Difference in the plugin |', '|---|---|', ...rows].join('\n'),
   ]
   return `${[introduction, textBlock(usage), ...sections, ...others].join('\n\n')}\n`
