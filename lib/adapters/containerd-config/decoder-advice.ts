@@ -42,7 +42,7 @@ export function decoderLines(
 ): CheckLine[] {
   if (igzip === undefined || major < 2 || file === talosFile) return []
   const { service = 'containerd' } = sourceOfGenerated(file, []) ?? {}
-  const fix = `to unpack layers faster, install it (the package isal or isa-l) and restart ${service}`
+  const fix = `to unpack layers faster, install it (the package isal or isa-l-tools) and restart ${service}`
   const details = {
     installed: 'igzip is installed; containerd finds it when it starts',
     missing: `igzip is missing; ${fix}`,
