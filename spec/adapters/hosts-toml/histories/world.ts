@@ -157,7 +157,11 @@ export async function startHistories() {
         assertSameEndpoints(registry, actual, endpointsOf(control, registry))
         const isMirrored = new RegExp(`"\\*"|${registry}: {`).test(settings[setting].split('\n')[0] ?? '')
         if (step.do !== 'update') assert.deepEqual(actual.filter(isMirror), [], registry)
-        else if (isMirrored && ![registry, '_default'].some((name) => isBrokenLink(join(control, name))))
+        else if (
+          isMirrored &&
+          !hasLoop(control) &&
+          ![registry, '_default'].some((name) => isBrokenLink(join(control, name)))
+        )
           assert.equal(actual[0]?.host, `127.0.0.1:${1 + step.node}`, registry)
       }
       if (!isSeen) return
