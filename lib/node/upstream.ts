@@ -10,7 +10,7 @@ import type { EndpointProbe } from '../base/core/tag-check.ts'
 export function containerdProbe(
   config: () => Pick<NodeSettings['config'], 'store' | 'certsDir'>,
 ): EndpointProbe {
-  return async ({ registry, repository }, { url, rewrite }, signal) => {
+  return async ({ registry, repository }, { url, rewrite }, signal, connectTimeoutMs) => {
     const { store, certsDir } = config()
     // Docker and nerdctl pull in their own processes, which may have another proxy than containerd.
     if (store.type !== 'containerd' || !store.namespaces.includes('k8s.io')) return 'unknown'
@@ -18,7 +18,8 @@ export function containerdProbe(
       const { probePull } = await import('../adapters/stores/containerd/probe-pull.ts')
       return probePull(store.socket, name, rewrite?.(repository) ?? repository, signal)
     }
-    return (await withProbeName(certsDir, registry, url, pull).catch(() => undefined)) ?? 'unknown'
+    const settings = connectTimeoutMs === undefined ? {} : { dialTimeout: `${connectTimeoutMs}ms` }
+    return (await withProbeName(certsDir, registry, url, pull, settings).catch(() => undefined)) ?? 'unknown'
   }
 }
 

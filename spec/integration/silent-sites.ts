@@ -119,7 +119,7 @@ export async function startSilentSites(undo: AsyncDisposableStack, release: stri
       assert.ok((await expectPull('old build', { withinSeconds: 4 })) < 20)
     }
 
-    /** Lets the pulling nodes request the registry once. A hint shortens only the wait at a host that Starling has reached. */
+    /** Lets the pulling nodes request the registry once. Starling's own connections then show containerd's route. */
     async function reach() {
       for (const node of pullers)
         if (kind === 'private') await pull(node, { ...pullSecret, password: 'wrong' })

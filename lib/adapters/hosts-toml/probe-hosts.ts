@@ -5,7 +5,7 @@ import { mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { isProbeName } from '../../base/core/probe-name.ts'
 import { findHostsToml, registryUrl } from './configured-hosts.ts'
-import { addressOf } from './host-entry.ts'
+import { addressOf, type HostEntry } from './host-entry.ts'
 import { rebasePaths } from './hosts-lookup.ts'
 import { renderHostsToml } from './hosts-toml.ts'
 
@@ -13,7 +13,7 @@ const remove = (path: string) => rm(path, { recursive: true, force: true }).catc
 
 /**
  * Calls `use` with a registry name that leads only to the endpoint at `url`, with its TLS settings and headers.
- * @param headers replaces the endpoint's headers
+ * @param settings replace those of the endpoint
  * @returns undefined if the registry's hosts.toml lacks that endpoint
  * @throws if `certsDir` is not writable
  */
@@ -22,7 +22,7 @@ export async function withProbeName<T>(
   registry: string,
   url: string,
   use: (name: string) => Promise<T>,
-  headers?: Readonly<Record<string, string>>,
+  settings: Pick<HostEntry, 'headers' | 'dialTimeout'> = {},
 ): Promise<T | undefined> {
   const found = await findHostsToml(certsDir, registry)
   const file = found && rebasePaths(`../${basename(found.dir)}`, found)
@@ -32,7 +32,7 @@ export async function withProbeName<T>(
       url: host.url ?? registryUrl(registry),
       capabilities: undefined,
       rewrites: undefined,
-      headers: headers ?? host.headers,
+      ...settings,
     }))
     .find((host) => addressOf(host) === url)
   if (server === undefined) return undefined

@@ -10,6 +10,8 @@ import {
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { within } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
+import { connectTimeoutMs } from './connections.ts'
+import { silenceTiming } from './endpoint-state.ts'
 import { type HostResponse, isFromRegistry } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 import { lacksRegistry, probeRoot } from './root-request.ts'
@@ -50,6 +52,7 @@ export class EndpointRequests {
   readonly #probe
   readonly #endpoints
   readonly #clock
+  readonly #confirming = new Set<string>()
   #running = 0
 
   constructor({ session, hostsOf, probe, endpoints, clock }: EndpointParts) {
@@ -126,7 +129,19 @@ export class EndpointRequests {
 
   async #outcomeOf(name: TagName, host: UpstreamHost, signal: AbortSignal): Promise<ProbeOutcome> {
     const outcome = (await this.#probe?.(name, host, signal)) ?? 'unknown'
-    return outcome === 'page' ? 'responded' : outcome
+    return outcome === 'page' ? 'responded' : outcome === 'unconnected' ? 'timeout' : outcome
+  }
+
+  /** Starling may lack containerd's route to a host that it has never reached, so containerd must fail to connect itself. */
+  async #confirmHint(name: TagName, host: UpstreamHost, endpoint: ProbedEndpoint): Promise<void> {
+    const key = `${name.registry} ${host.url}`
+    if (this.#confirming.has(key) || !this.#endpoints.awaitsConfirmation(endpoint)) return
+    this.#confirming.add(key)
+    const signal = AbortSignal.any([this.#endpoints.signal, AbortSignal.timeout(silenceTiming.silentAfterMs)])
+    const outcome = await this.#probe?.(name, host, signal, connectTimeoutMs)
+    this.#confirming.delete(key)
+    if (outcome === 'unconnected' && this.#endpoints.awaitsConfirmation(endpoint))
+      this.#endpoints.report(endpoint, { type: 'connection', canConnect: false, confirmsHint: true })
   }
 
   /** Whether a host responds with success to containerd's request for content that cannot exist. Never rejects. */
@@ -186,6 +201,8 @@ export class EndpointRequests {
         responded(progress.steps, status)
       },
     }
+    if (!endpoint.isHinted && !this.#session.hasReached(host))
+      void this.#confirmHint({ registry: endpoint.registry, repository, tag }, host, endpoint)
     this.#running += 1
     const response = await requestManifest(this.#session, host, { ...request, ...how, ...events })
       .then((first) => (first.failure === 'tls' ? this.#behindCertificate(first) : first))

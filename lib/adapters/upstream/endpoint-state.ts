@@ -52,7 +52,7 @@ export type EndpointEvent =
   | { readonly type: 'hint'; readonly steps: number }
   /** `step` counts the responses to one request, and is infinite for its last. */
   | { readonly type: 'response'; readonly step: number }
-  /** `confirmsHint`: a pull's request has failed at a host that Starling has reached before, so that containerd would fail too. */
+  /** `confirmsHint`: containerd has failed to connect for a pull, or Starling has, at a host that it has reached before. */
   | { readonly type: 'connection'; readonly canConnect: boolean; readonly confirmsHint?: boolean }
   /** Containerd has returned to the second entry. `isWatched`: Starling's own requests would notice a recovery. */
   | {

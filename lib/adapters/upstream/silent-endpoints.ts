@@ -71,6 +71,12 @@ export class SilentEndpoints implements Disposable {
     return state === undefined ? 'responsive' : this.#remainingMs(state) > 0 ? 'suspected' : 'silent'
   }
 
+  /** Whether a failed connection would still shorten a pull's wait. See `EndpointState.hintedMs`. */
+  awaitsConfirmation(endpoint: EndpointName): boolean {
+    const state = this.#tracked.get(keyOf(endpoint))?.state
+    return state?.hint !== undefined || (state?.hintedMs !== undefined && this.#remainingMs(state) > 0)
+  }
+
   /** The silent endpoints, each with the time since its first missing response. */
   list(): (ProbedEndpoint & { readonly forMs: number })[] {
     return [...this.#tracked.values()]

@@ -39,12 +39,17 @@ export const pageProblem = (registry: string) =>
 /** `failed` is a response too, but one that ends any pull: a server error, or a refused connection. `unknown`: no probe is possible. */
 export type ProbeOutcome = 'responded' | 'failed' | 'timeout' | 'unknown'
 
-/** Requests a repository from one host through containerd. `page`: the host has responded with success. Never rejects. */
+/**
+ * Requests a repository from one host through containerd. Never rejects.
+ * @returns `page` if the host has responded with success, and `unconnected` if containerd has exceeded `connectTimeoutMs`, which
+ * versions before 2.0 ignore
+ */
 export type EndpointProbe = (
   name: TagName,
   host: UpstreamHost,
   signal: AbortSignal,
-) => Promise<ProbeOutcome | 'page'>
+  connectTimeoutMs?: number,
+) => Promise<ProbeOutcome | 'page' | 'unconnected'>
 
 /** No content has this digest, so a probe stores nothing, whatever the endpoint sends. */
 export const impossibleDigest = `sha256:${'0'.repeat(64)}`

@@ -14,7 +14,7 @@ export async function probePull(
   registry: string,
   repository: string,
   signal: AbortSignal,
-): Promise<ProbeOutcome | 'page'> {
+): Promise<ProbeOutcome | 'page' | 'unconnected'> {
   if (signal.aborted) return 'unknown'
   const client = new ContainerdClient(socket)
   const [timeout, startedMs] = [AbortSignal.timeout(timeoutMs), performance.now()]
@@ -22,10 +22,14 @@ export async function probePull(
     .criPull(`${registry}/${repository}@${impossibleDigest}`, undefined, AbortSignal.any([signal, timeout]))
     .catch(({ cause }: Error) => cause as Partial<ServiceError> | undefined)
   client.close()
-  return timeout.aborted
-    ? 'timeout'
-    : outcomeOfError(error?.details ?? '', registry, performance.now() - startedMs)
+  if (timeout.aborted) return 'timeout'
+  const outcome = outcomeOfError(error?.details ?? '', registry, performance.now() - startedMs)
+  return outcome === 'timeout' && isConnectTimeout(error?.details ?? '') ? 'unconnected' : outcome
 }
+
+/** Whether containerd could not connect to the host itself, or to its proxy. A token service gets another method. */
+export const isConnectTimeout = (text: string) =>
+  /failed to do request: Head "[^"]*": (?:proxyconnect tcp: )?dial tcp\b.*: i\/o timeout/.test(text)
 
 /** The text of a timeout differs between versions and causes, so the duration of a failed request decides. */
 export function outcomeOfError(text: string, registry: string, durationMs: number): ProbeOutcome | 'page' {

@@ -33,7 +33,7 @@ export async function pullTestImage(config: NodeConfig, digest: string): Promise
   const headers = { [fromStarlingHeader]: '1', [registryHeader]: registry }
   const pull = (name: string) => criPull(store.socket, `${name}/${installCheckRepository}@${digest}`)
   try {
-    const result = await withProbeName(certsDir, registry, addressOf(mirrorAccess(config)), pull, headers)
+    const result = await withProbeName(certsDir, registry, addressOf(mirrorAccess(config)), pull, { headers })
     return result ?? { outcome: 'transferred', reason: `the hosts.toml for ${registry} lacks the mirror` }
   } finally {
     await removeTestImage({ ...config, store: { ...store, namespaces: ['k8s.io'] } })

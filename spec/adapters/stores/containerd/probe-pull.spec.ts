@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { outcomeOfError } from '../../../../lib/adapters/stores/containerd/probe-pull.ts'
+import { isConnectTimeout, outcomeOfError } from '../../../../lib/adapters/stores/containerd/probe-pull.ts'
 
 const name = 'starling-probe-0123456789ab.invalid'
 const url = `https://r.test/v2/app/manifests/sha256:0?ns=${name}`
@@ -40,4 +40,16 @@ for (const [cause, durationMs, expected] of [
 
 it('has no outcome without CRI', () => {
   assert.equal(outcomeOfError('unknown service runtime.v1.ImageService', name, 1), 'unknown')
+})
+
+it('recognizes only a timeout of the connection to the host or its proxy', () => {
+  const causes = {
+    [`${request}: dial tcp 10.0.0.1:443: i/o timeout`]: true,
+    [`${request}: proxyconnect tcp: dial tcp 10.0.0.2:3128: i/o timeout`]: true,
+    [`${request}: net/http: timeout awaiting response headers`]: false,
+    [`${request}: read tcp 10.0.0.3:4000->10.0.0.1:443: i/o timeout`]: false,
+    'failed to fetch anonymous token: Get "https://auth.test": dial tcp 10.0.0.4:443: i/o timeout': false,
+  }
+  for (const [cause, expected] of Object.entries(causes))
+    assert.equal(isConnectTimeout(cause), expected, cause)
 })
