@@ -97,7 +97,8 @@ describe('the views of a cluster during an incident', { skip }, () => {
       }, waiting)
     } finally {
       await writeFile(join(folder, 'status.txt'), await shell('kubectl starling status --cluster || true'))
-      await writeFile(join(folder, 'dashboard.png'), await screenshot())
+      // Chromium aborts its requests if another file adds a network interface, and the link works only once.
+      await writeFile(join(folder, 'dashboard.png'), await eventually(screenshot, waiting))
     }
   }
 
@@ -132,7 +133,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
     const browser = started.use(await Browser.start())
     await browser.look({ width: 1280, height: 800 })
     await browser.open(url)
-    await browser.until("document.querySelector('#attention li')", 'the list of problems', 60_000)
+    await browser.until("document.querySelector('#attention li')", 'the list of problems')
     return await browser.picture()
   }
 
