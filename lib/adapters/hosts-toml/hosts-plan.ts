@@ -14,7 +14,8 @@ import {
   targetsOf,
 } from './hosts-lookup.ts'
 import { standInOf } from './hosts-originals.ts'
-import { hostsContent, inheritedText, renderContent, tlsOf } from './hosts-toml.ts'
+import { tlsOf } from './hosts-pem.ts'
+import { hostsContent, inheritedText, renderContent } from './hosts-toml.ts'
 import { standInName } from './link-paths.ts'
 import { entriesOf, namesItself, namesOwnFile, withoutMirror } from './operator-text.ts'
 import { parseToml, type TomlTable } from './toml-overlay.ts'

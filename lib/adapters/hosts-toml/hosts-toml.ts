@@ -4,7 +4,8 @@
 import { createHash, hash } from 'node:crypto'
 import { isObject } from '../../base/core/is-object.ts'
 import { addressOf, type HostEntry, type RegistryHosts } from './host-entry.ts'
-import { type ConfiguredHosts, endTable, tlsKey } from './hosts-read.ts'
+import { isTlsStart, tlsText } from './hosts-pem.ts'
+import { type ConfiguredHosts, endTable } from './hosts-read.ts'
 import { k3sHeader } from './k3s-rules.ts'
 import { type OverlayLine, overlay, type Pair, type TomlTable } from './toml-overlay.ts'
 
@@ -150,7 +151,7 @@ export function renderContent(content: TomlTable, before: HostsBefore, options: 
   const rest = textOf([
     beforePrefix + before,
     ...[JSON.stringify(record), ...explanation].map((line) => recordPrefix + line),
-    ...(tls === undefined ? [] : [`${tlsKey} = '''\n${tls}''' # starling mirror`]),
+    ...(tls === undefined ? [] : [tlsText(tls)]),
     ...overlay(linesOf(base.slice(first.length).replace(/^\ufeff/, '')), structuredClone(content)).map(
       lineText,
     ),
@@ -207,38 +208,6 @@ export function recordOf(text: string): HostsRecord | undefined {
   } catch {
     return undefined
   }
-}
-
-const isBase64 = (line: string) => /^[A-Za-z0-9+/=]+$/.test(line.trim())
-
-/** Removes the PEM blocks, also if an edit has deleted some of their lines or has commented them out. No valid line of the operator's is such a block. */
-export function withoutPem(lines: readonly string[]): string[] {
-  const isCommented = lines.some((line) => isTlsStart(line) && line.trimStart().startsWith('#'))
-  const bare = lines.map((line) => (isCommented ? uncommented(line) : line.trimStart()))
-  const inBlock = (part: readonly string[], edge: string) => {
-    let isIn = false
-    return part.map((line) => {
-      isIn = line.startsWith(`-----${edge} `) || (isIn && isBase64(line))
-      return isIn
-    })
-  }
-  const [starts, ends] = [inBlock(bare, 'BEGIN'), inBlock(bare.toReversed(), 'END').toReversed()]
-  return lines.filter((_, index) => !starts[index] && !ends[index])
-}
-
-const uncommented = (line: string) => line.replace(/^[#\s]*/, '')
-export const isTlsStart = (line: string) => uncommented(line).startsWith(`${tlsKey} = `)
-
-/** The text of a file for output, without the mirror's key. A TOML tool may have joined its lines. */
-export const withoutTls = (text: string) =>
-  withoutPem(text.split('\n'))
-    .map((line) => (isTlsStart(line) ? `${tlsKey} = "…"` : line))
-    .join('\n')
-    .replace(/(?<="…")\n'''.*/g, '')
-
-/** The PEM blocks of a generated file, with Unix line endings. */
-export function tlsOf(text: string): string | undefined {
-  return new RegExp(`^${tlsKey} = '''\\r?\\n([^']*)'''`, 'm').exec(text)?.[1]?.replaceAll('\r', '')
 }
 
 /** The lines after a generated file that is otherwise unchanged. */

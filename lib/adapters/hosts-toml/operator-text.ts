@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { isObject } from '../../base/core/is-object.ts'
 import { addressOf } from './host-entry.ts'
+import { isTlsStart, withoutPem } from './hosts-pem.ts'
 import { endTable, tlsKey } from './hosts-read.ts'
 import {
   appendedTo,
@@ -10,7 +11,6 @@ import {
   droppedPrefix,
   encodedPrefix,
   fileName,
-  isTlsStart,
   linesOf,
   markOf,
   markPattern,
@@ -19,7 +19,6 @@ import {
   recordOf,
   textOf,
   withoutHeader,
-  withoutPem,
 } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 import { isRepeatedHost } from './second-entry.ts'

@@ -1,4 +1,4 @@
-import { withoutTls } from '../../adapters/hosts-toml/hosts-toml.ts'
+import { withoutTls } from '../../adapters/hosts-toml/hosts-pem.ts'
 import { redactHostsLines } from './hosts-text.ts'
 import { diffLines } from './line-diff.ts'
 

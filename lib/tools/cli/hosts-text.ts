@@ -1,4 +1,4 @@
-import { withoutTls } from '../../adapters/hosts-toml/hosts-toml.ts'
+import { withoutTls } from '../../adapters/hosts-toml/hosts-pem.ts'
 
 /** Keys whose values are safe to show. Other values and multi-line values are redacted. */
 const safeKeys = /^(?:server|capabilities|ca|client|skip_verify|override_path|dial_timeout)$/

@@ -8,7 +8,7 @@ import {
   cleanupHosts,
   configureHosts,
 } from '../../../lib/adapters/hosts-toml/configure.ts'
-import { withoutTls } from '../../../lib/adapters/hosts-toml/hosts-toml.ts'
+import { withoutTls } from '../../../lib/adapters/hosts-toml/hosts-pem.ts'
 import { createHostsTomlSync } from '../../../lib/adapters/hosts-toml/hosts-toml-sync.ts'
 import { upstreamHosts } from '../../../lib/adapters/hosts-toml/upstream-hosts.ts'
 import { maxWildcardCopies } from '../../../lib/adapters/hosts-toml/wildcard-copies.ts'

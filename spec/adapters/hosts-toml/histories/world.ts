@@ -276,7 +276,7 @@ function treeOf(dir: string, prefix = ''): Record<string, { text?: string; mode?
   return Object.fromEntries(entries)
 }
 
-const textsOf = (dir: string) =>
+export const textsOf = (dir: string) =>
   Object.fromEntries(Object.entries(treeOf(dir)).map(([path, { text }]) => [path, text]))
 const passwordsIn = (dir: string) =>
   new Set(
