@@ -67,6 +67,8 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
       (['public', 'private', 'public', 'private'] as const).map((kind) => setUp(t, kind)),
     )
     assert.equal((await healthOf(working.registry))?.state, 'unknown')
+    // Its containerd 1.x cannot confirm a hint.
+    for (const { reach } of sites) await reach([lab.node(1)])
     const clients: unknown[] = []
     working.host.intercept = async ({ socket }) => void clients.push(socket.remoteAddress)
     await Promise.all(sites.map(({ host }) => host.drop()))
@@ -131,7 +133,7 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
 
   it('a declaration starts the checks, and their evidence outlasts a restart of containerd', async (t) => {
     const sites = [await setUp(t, 'public'), await setUp(t, 'public')] as const
-    await sites[0].reach()
+    for (const { reach } of sites) await reach([lab.node(1)])
     await Promise.all(sites.map(({ host }) => host.drop()))
     const rounds = async () => lab.node(1).starling.metric('starling_outage_hints_total', 'kind="stall"')
     const before = await rounds()

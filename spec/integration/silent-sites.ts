@@ -120,8 +120,8 @@ export async function startSilentSites(undo: AsyncDisposableStack, release: stri
     }
 
     /** Lets the pulling nodes request the registry once. Starling's own connections then show containerd's route. */
-    async function reach() {
-      for (const node of pullers)
+    async function reach(nodes = pullers) {
+      for (const node of nodes)
         if (kind === 'private') await pull(node, { ...pullSecret, password: 'wrong' })
         else await node.starling.ops(`explain/${name}`)
     }

@@ -18,7 +18,7 @@ import { TimeoutError } from '../../base/system/within.ts'
 import { proxyFor } from './proxy-for.ts'
 
 /** Allows for one retransmitted SYN. */
-export const connectTimeoutMs = 3_000
+const connectTimeoutMs = 3_000
 /** On a slow link, a step may take this multiple of the slowest earlier step. */
 const stepMargin = 4
 /** Containerd's timeout for response headers. */

@@ -10,7 +10,6 @@ import {
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { within } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
-import { connectTimeoutMs } from './connections.ts'
 import { silenceTiming } from './endpoint-state.ts'
 import { type HostResponse, isFromRegistry } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
@@ -138,7 +137,8 @@ export class EndpointRequests {
     if (this.#confirming.has(key) || !this.#endpoints.awaitsConfirmation(endpoint)) return
     this.#confirming.add(key)
     const signal = AbortSignal.any([this.#endpoints.signal, AbortSignal.timeout(silenceTiming.silentAfterMs)])
-    const outcome = await this.#probe?.(name, host, signal, connectTimeoutMs)
+    // Containerd makes two attempts for a digest.
+    const outcome = await this.#probe?.(name, host, signal, silenceTiming.briefMs)
     this.#confirming.delete(key)
     if (outcome === 'unconnected' && this.#endpoints.awaitsConfirmation(endpoint))
       this.#endpoints.report(endpoint, { type: 'connection', canConnect: false, confirmsHint: true })
