@@ -213,7 +213,9 @@ describe('thirty private applications that ran before the installation, on nodes
     bases = await Promise.all(['a', 'b', 'c'].map((seed) => sleepingImage(seed, 4_000_000)))
     for (const namespace of namespaces) await kubectl('create', 'namespace', namespace)
     const account = object('ServiceAccount', 'bank', 'app', podFields.shop)
-    await apply(secret('shop', pullSecret), secret('bank', pullSecret), account)
+    const limits = [{ type: 'Container', min: { cpu: '10m' }, defaultRequest: { cpu: '10m' } }]
+    const range = object('LimitRange', 'ops', 'minimum', { spec: { limits } })
+    await apply(secret('shop', pullSecret), secret('bank', pullSecret), account, range)
     for (let index = 0; index < 30; index++)
       apps.push(await push(namespaces[index % 3] ?? 'shop', `app${index}`, '1', Math.floor(index / 3) % 3))
     await eventually(() => kubectl('get', 'serviceaccount/default', '-n', 'ops'), waiting)

@@ -93,8 +93,12 @@ export async function requestManifest(
 /** Firewalls, gateways and maintenance pages use the same statuses, but have neither a registry's header nor its list of errors. */
 function isRegistryRefusal({ status, headers, body }: HttpResponse): boolean {
   if (![401, 403, 404, 410].includes(status)) return false
-  if ('docker-distribution-api-version' in headers) return true
-  if (!/^application\/json/i.test(headers['content-type'] ?? '')) return false
+  const type = headers['content-type']?.toLowerCase() ?? ''
+  const isJson = type.startsWith('application/json')
+  // A reverse proxy may add that header to its own pages too.
+  if ('docker-distribution-api-version' in headers)
+    return isJson || type === '' || ('www-authenticate' in headers && !type.includes('html'))
+  if (!isJson) return false
   // A response to HEAD has no body. A gateway's 404 also affects the API root, which the caller has checked.
   return status === 404 || 'www-authenticate' in headers || /"errors"\s*:\s*\[/.test(String(body))
 }

@@ -73,6 +73,7 @@ export function clusterText(
     ['cluster', cause === undefined ? health : `${health} (${cause})`],
     ['incident', incidentLine(cluster)],
     ['nodes', countsText(cluster)],
+    ['problems', problems],
     ['versions', versions.map(([version, { length }]) => `${version} on ${length}`).join(', ')],
     ['saved', savedLines(cluster)],
     ['kept', keptLines(nodes)],
@@ -80,7 +81,7 @@ export function clusterText(
     // A registry that is down has its entry among the problems.
     ['registries', upstreamLines(cluster.upstreams?.filter(({ state }) => state !== 'down'))],
     ['in an outage', outageLines(cluster.outage)],
-    ['problems', problems.length > 0 ? problems : 'none reported'],
+    ['problems', problems.length > 0 ? [] : 'none reported'],
   ])
   const rows = nodes
     .filter((node, index) => index < maxRows || (node.health !== 'healthy' && node.health !== 'left'))

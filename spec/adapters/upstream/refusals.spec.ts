@@ -12,6 +12,10 @@ const sends =
 const text = sends(200, 'text/plain')
 const json = 'application/json'
 const forbids = sends(403, json, '{"message":"Forbidden"}')
+const behindProxy =
+  (respond: Respond): Respond =>
+  (response, request) =>
+    respond(response.setHeader('docker-distribution-api-version', 'registry/2.0'), request)
 const withTokens =
   (tokenService: Respond, registry: Respond): Respond =>
   (response, request) => {
@@ -35,6 +39,8 @@ for (const [title, hosts, isWithdrawn, more] of [
   ['a maintenance page', [sends(200, 'text/html')], false],
   ["a token service's maintenance page", [withTokens(sends(200, 'text/html'), serves)], false],
   ["a firewall's 403", [sends(403, 'text/html')], false],
+  ["a page with a registry's header", [behindProxy(sends(403, 'text/html'))], false],
+  ["plain text with a registry's header", [behindProxy(sends(404, 'text/plain'))], false],
   ['a redirect to a login', [toLogin], false],
   ['a 400', [status(400)], false],
   ["a cache's 401 before a failing registry", [status(401), status(503)], false],

@@ -33,6 +33,7 @@ describe('an outage', () => {
     const text = clusterText(cluster)
     for (const image of images) assert.equal(text.split(`${image}\n`).length, 2, image)
     assert.equal(text.match(/refuses connections/g)?.length, 3)
+    assert.ok(text.indexOf('REGISTRY_UNREACHABLE') < text.indexOf('saved:'))
   })
 
   it('suggests a proxy only until containerd has failed on any node', () => {

@@ -261,7 +261,13 @@ export function incidentWords(cluster) {
     cluster.nodes.filter(({ problems }) => problems.some((one) => one.code === code)).length
   const [failing, full] = [countWith('PULL_FAILING'), countWith('DISK_FULL')]
   const served = down.reduce((sum, { servedPulls }) => sum + servedPulls, 0)
-  const what = images.size > 0 ? `${counted(images.size, 'image')} cannot be pulled` : 'Pulls fail'
+  const isShortened = cluster.nodes.some(({ problems }) =>
+    problems.some(({ code, omitted }) => code === 'PULL_FAILING' && omitted),
+  )
+  const what =
+    images.size > 0
+      ? `${isShortened ? 'At least ' : ''}${counted(images.size, 'image')} cannot be pulled`
+      : 'Pulls fail'
   const isFailing = images.size + failing > 0
   // Starling does not see a pull that fails inside containerd.
   const otherwise =

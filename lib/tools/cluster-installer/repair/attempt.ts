@@ -1,12 +1,13 @@
 // Repairs one image on one node, with a temporary pod if a layer must come from the registry.
 
 import { randomBytes } from 'node:crypto'
+import type { Digest } from '../../../base/core/digest.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { RepairFailure, RepairProgress } from '../../../base/core/repair.ts'
 import type { PodObject } from '../plan/objects.ts'
 import type { InstallerSession } from '../session.ts'
 import { callAgent } from './agents.ts'
-import { carrierPod, podEnd } from './plan/carrier-pod.ts'
+import { carrierPod, carrierResources, podEnd } from './plan/carrier-pod.ts'
 import { carrierPodLabel } from './plan/pod-images.ts'
 import type { RepairAttempt, RepairQueue } from './plan/queue.ts'
 
@@ -31,6 +32,20 @@ export async function runAttempt(
   let hasPod = false
   let progress: RepairProgress | undefined
 
+  /** Returns the last refusal, unless the cluster has admitted the pod. */
+  async function createPod(carrier: Digest): Promise<string | undefined> {
+    let refusal: string | undefined
+    for (const resources of carrierResources(user)) {
+      // An interrupted request could create the pod after its deletion.
+      refusal = await workload
+        .uninterruptible()
+        .create([carrierPod(name, carrier, user, resources)])
+        .then(() => undefined, describeError)
+      if (refusal === undefined) break
+    }
+    return refusal
+  }
+
   /** Returns the reason for giving up, unless the node has ended the repair. */
   async function follow(): Promise<ReturnType<typeof podEnd>> {
     let progressMs = performance.now()
@@ -40,11 +55,7 @@ export async function runAttempt(
       onProgress(receivedBytes)
       if (carrier !== undefined && !hasPod) {
         hasPod = true
-        // An interrupted request could create the pod after its deletion.
-        const refusal = await workload
-          .uninterruptible()
-          .create([carrierPod(name, carrier, user)])
-          .then(() => undefined, describeError)
+        const refusal = await createPod(carrier)
         if (refusal !== undefined) return { code: 'POD_REFUSED', detail: admissionText(refusal, name) }
       } else if (carrier !== undefined) {
         const end = podEnd(await workload.find<PodObject>('pod', name))

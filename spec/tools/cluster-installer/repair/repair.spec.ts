@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { it, type TestContext } from 'node:test'
+import { isDeepStrictEqual } from 'node:util'
 import { StarlingError } from '../../../../lib/base/core/errors.ts'
 import { repairCluster, reportMissingLayers } from '../../../../lib/tools/cluster-installer/repair/repair.ts'
 import type { ToolOptions } from '../../../../lib/tools/cluster-installer/run-tool.ts'
@@ -12,21 +13,25 @@ const agent = {
   spec: { nodeName: 'a' },
   status: { conditions: [{ type: 'Ready', status: 'True' }] },
 }
+const admitted = { requests: { cpu: '1' }, limits: { cpu: '2' } }
+const resources = { ...admitted, limits: { ...admitted.limits, 'example.com/gpu': '1' } }
 const workloads = ['bank', 'shop'].map((namespace) => ({
   metadata: { name: 'web', namespace },
-  spec: { nodeName: 'a', containers: [{ name: 'app', image: `${namespace}/web:1` }] },
+  spec: { nodeName: 'a', containers: [{ name: 'app', image: `${namespace}/web:1`, resources }] },
   status: { containerStatuses: [{ name: 'app', imageID: fakeDigest(namespace) }] },
 }))
 
 interface Script {
   /** Admission refuses the pods of this namespace. */
   readonly refused?: string
+  /** Admission accepts only the workloads' CPU amounts. */
+  readonly hasLimitRange?: true
   /** Ctrl-C arrives during this request. */
   readonly interruptedAt?: 'create' | 'repair-start' | 'repair-wait'
 }
 
 /** A cluster whose two images each lack a layer, which arrives once its pod exists. */
-function start(t: TestContext, { refused, interruptedAt }: Script = {}) {
+function start(t: TestContext, { refused, hasLimitRange, interruptedAt }: Script = {}) {
   const controller = new AbortController()
   const [pods, repairs, lines] = [new Set<string>(), new Set<string>(), [] as string[]]
 
@@ -36,8 +41,9 @@ function start(t: TestContext, { refused, interruptedAt }: Script = {}) {
     if (verb === 'get') return { items: words.includes('--all-namespaces') ? [] : [agent] }
     if (verb === 'delete') return pods.delete(name)
     if (verb === 'create') {
-      const { metadata } = JSON.parse(input).items[0]
-      if (metadata.namespace === refused) throw new StarlingError('INSTALL_FAILED', 'denied')
+      const { metadata, spec } = JSON.parse(input).items[0]
+      const isOutOfRange = hasLimitRange && !isDeepStrictEqual(spec.containers[0].resources, admitted)
+      if (metadata.namespace === refused || isOutOfRange) throw new StarlingError('INSTALL_FAILED', 'denied')
       return pods.add(metadata.name)
     }
     if (!words.includes('repair-step')) return []
@@ -84,6 +90,11 @@ it('a repair continues after a refused pod, and leaves nothing behind', async (t
     [repaired, failed.map(({ name, failure }) => [name, failure.code]), remains()],
     [1, [['docker.io/bank/web:1', 'POD_REFUSED']], []],
   )
+})
+
+it("a repair uses the workload's resources, without its devices, if a LimitRange refuses the smallest", async (t) => {
+  const { repaired, failed } = await start(t, { hasLimitRange: true }).repair()
+  assert.deepEqual([repaired, failed], [2, []])
 })
 
 for (const interruptedAt of ['repair-start', 'create', 'repair-wait'] as const)

@@ -2,9 +2,25 @@ import type { Digest } from '../../../../base/core/digest.ts'
 import { formatStoredName, parseReference } from '../../../../base/core/reference.ts'
 import type { RepairFailure } from '../../../../base/core/repair.ts'
 import { nameLabel, type PodObject } from '../../plan/objects.ts'
-import { carrierPodLabel, type ImageUser } from './pod-images.ts'
+import { carrierPodLabel, type ImageUser, type Resources } from './pod-images.ts'
 
 const nonRootId = 65_532
+/** Explicit values satisfy resource quotas. */
+const smallest: Resources = {
+  requests: { cpu: '1m', memory: '4Mi' },
+  limits: { cpu: '100m', memory: '32Mi' },
+}
+
+/** The resources to try in turn. The smallest fit on a full node, and the workload's have passed the namespace's LimitRanges. */
+export function carrierResources({ pod }: ImageUser): Resources[] {
+  const { requests = {}, limits = {} } = pod.spec.containers[0]?.resources ?? {}
+  const withoutDevices = (amounts: Readonly<Record<string, string>>) =>
+    Object.fromEntries(
+      Object.entries(amounts).filter(([name]) => /^(?:cpu|memory|ephemeral-storage)$/.test(name)),
+    )
+  const admitted = { requests: withoutDevices(requests), limits: withoutDevices(limits) }
+  return Object.keys(admitted.requests).length === 0 ? [smallest] : [smallest, admitted]
+}
 
 /**
  * The pod whose kubelet pulls a carrier with a workload's credentials. It meets the restricted Pod Security level. A carrier has no
@@ -14,6 +30,7 @@ export function carrierPod(
   name: string,
   carrier: Digest,
   { node, target, pod: { metadata, spec } }: ImageUser,
+  resources = smallest,
 ) {
   // The node supplies only the digest, so it cannot direct the workload's credentials at another repository.
   const image = formatStoredName({ ...parseReference(target.name), tag: undefined, digest: carrier })
@@ -50,8 +67,7 @@ export function carrierPod(
           image,
           imagePullPolicy: 'Always',
           command: ['/starling-carrier-runs-nothing'],
-          // Explicit values satisfy resource quotas.
-          resources: { requests: { cpu: '1m', memory: '4Mi' }, limits: { cpu: '100m', memory: '32Mi' } },
+          resources,
           securityContext: {
             allowPrivilegeEscalation: false,
             readOnlyRootFilesystem: true,

@@ -7,9 +7,12 @@ import { type KubeContainerStatus, type KubeObject, nameLabel, type PodObject } 
 
 export const carrierPodLabel = 'starling-repair'
 
+export type Resources = Readonly<Partial<Record<'requests' | 'limits', Readonly<Record<string, string>>>>>
+
 interface Container {
   readonly name: string
   readonly image?: string
+  readonly resources?: Resources
   readonly volumeMounts?: readonly { readonly name: string }[]
 }
 
