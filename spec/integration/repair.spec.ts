@@ -9,7 +9,7 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { testedReleases } from '../support/scope.ts'
+import { beyondGate, testedReleases } from '../support/scope.ts'
 import { holdersOf, type LabNode, registry, skipLab } from './containerd-lab.ts'
 import { fillTo, runBriefly, startKeepLab, waiting, waitKept } from './keep-lab.ts'
 import { tinyImage } from './retain-lab.ts'
@@ -128,6 +128,18 @@ for (const release of skipLab ? [] : await testedReleases()) {
       await using _ = await fillTo(lab.diskOf(0), 80.5)
       const { id, progress } = await start(one, first)
       assert.deepEqual([progress.failure?.code, progress.carrier], ['NO_SPACE', undefined])
+      await call(one, 'repair-end', { id })
+    })
+
+    it('opens no carrier while the registry is silent', { skip: beyondGate }, async () => {
+      {
+        using _ = lab.upstream.freeze()
+        const { id, progress } = await start(one, first)
+        assert.deepEqual([progress.failure?.code, progress.carrier], ['REGISTRY_DOWN', undefined])
+        await call(one, 'repair-end', { id })
+      }
+      const { id, progress } = await start(one, first)
+      assert.equal(progress.phase, 'carrier')
       await call(one, 'repair-end', { id })
     })
 

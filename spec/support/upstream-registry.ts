@@ -49,6 +49,8 @@ export interface UpstreamRegistry extends AsyncDisposable {
   readonly host: string
   start(): Promise<void>
   stop(): Promise<void>
+  /** Accepts connections but sends no response, until the result is disposed. */
+  freeze(): Disposable
   /** Requests since the start or the last `forget`, oldest first. */
   requests(): UpstreamRequest[]
   forget(): void
@@ -129,6 +131,10 @@ export async function startUpstreamRegistry(options: UpstreamOptions): Promise<U
     },
     async stop() {
       if (child !== undefined) await endOwned(child, 5000)
+    },
+    freeze() {
+      child?.kill('SIGSTOP')
+      return { [Symbol.dispose]: () => void child?.kill('SIGCONT') }
     },
     blobFile(digest) {
       const hex = digestHex(digest)

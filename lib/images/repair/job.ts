@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { RepairStore } from '../../adapters/stores/containerd/layer-repair.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
+import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
 import { isInCluster } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
@@ -22,12 +23,18 @@ const pollMs = 200
 /** The time within which the catalog learns of a stored blob. */
 const announcedMs = 15_000
 
+const registryDown = (registry: string): RepairFailure => ({
+  code: 'REGISTRY_DOWN',
+  detail: `${registry} is unavailable`,
+})
+
 export interface RepairJobOptions extends SurveySources {
   readonly store: SurveySources['store'] & Pick<RepairStore, 'write'>
   /** See `LayerReferences.retain`. */
   readonly retain: (manifest: Digest) => Promise<void>
   readonly carriers: Pick<Carriers, 'open'>
   readonly registryClient: Pick<RegistryClient, 'checkOutage'>
+  readonly upstream: Pick<UpstreamReach, 'checkTag'>
   /** Keeps kept copies and other repairs from downloading the same layers. */
   readonly claim: (registry: string, layers: readonly Digest[]) => void
 }
@@ -71,6 +78,7 @@ export class RepairJob {
       if (layer.source === 'peers' && (await this.#copy(build, layer))) this.#restored.push(layer)
       else awaited.push({ ...layer, source: 'registry' })
     }
+    if (awaited.length > 0 && (await this.#isSilent(build))) return registryDown(registry)
     this.#ended.signal.throwIfAborted()
     if (awaited.length > 0) {
       claim(
@@ -85,6 +93,12 @@ export class RepairJob {
     const isOffered = () => this.#restored.every(({ digest }) => network.catalog.hasLocal(registry, digest))
     await this.#until(isOffered, announcedMs)
     return undefined
+  }
+
+  /** A carrier's pull would wait for containerd's timeouts, and the kubelet's other pulls behind it. */
+  async #isSilent({ reference: { registry, repository, digest } }: StoredBuild): Promise<boolean> {
+    const how = { pull: { hasSecondEntry: true }, stopsAtLogin: true }
+    return 'isSilent' in (await this.#options.upstream.checkTag({ registry, repository, tag: digest }, how))
   }
 
   /** Waits for the layers that other downloads have brought, or are bringing. */
@@ -189,7 +203,7 @@ export class RepairJob {
         detail: `containerd did not get the carrier from the mirror (${pullError})`,
       }
     const state = await this.#options.registryClient.checkOutage(byDigest(build.reference, digest), 'usual')
-    if (state === 'down') return { code: 'REGISTRY_DOWN', detail: `${registry} is unavailable` }
+    if (state === 'down') return registryDown(registry)
     const detail = `${registry} did not serve the layers: it rejects the pod's credentials, limits its rate, or has deleted the image`
     return { code: 'REGISTRY_REFUSED', detail }
   }

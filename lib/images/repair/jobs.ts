@@ -19,7 +19,7 @@ import {
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { claimMark, repairClaim } from '../keep/plan/cluster.ts'
 import type { Carriers } from './carriers.ts'
-import { RepairJob } from './job.ts'
+import { RepairJob, type RepairJobOptions } from './job.ts'
 import { findBuild, surveyBuild } from './survey.ts'
 
 const waitMs = 3000
@@ -33,6 +33,7 @@ export interface RepairJobsOptions {
   readonly network: () => PeerNetwork | undefined
   readonly carriers: Carriers
   readonly registryClient: RegistryClient
+  readonly upstream: RepairJobOptions['upstream']
   readonly log: Logger
 }
 

@@ -45,7 +45,12 @@ export function createCopiers(
   })
   late.kept.provide(kept)
   const lazyCopies = new LazyCopies({ ...copying, config: currentConfig })
-  const repair = createNodeRepair({ ...copying, config: currentConfig, registryClient })
+  const repair = createNodeRepair({
+    ...copying,
+    config: currentConfig,
+    registryClient,
+    upstream: parts.upstream,
+  })
   return { spread, priority, prefetch, kept, lazyCopies, repair }
 }
 

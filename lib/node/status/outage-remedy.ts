@@ -35,7 +35,9 @@ export function remedyOf(
     case 'tag-disputed':
       return 'name the image by its digest'
     case 'incomplete':
-      return isUnserved ? 'pull it on another node of this platform' : missingLayersFix(reference)
+      return isUnserved
+        ? 'pull it on another node of this platform'
+        : `while the registry is up, ${missingLayersFix(reference)}`
     default:
       return deploymentKind() === 'pod'
         ? namespacesRemedy(config, hasSecondEntry)
