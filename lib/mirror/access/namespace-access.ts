@@ -82,7 +82,7 @@ const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
 
 /** Why the cluster has not served a pull. Undefined if it has, or if no waiting pod is known. */
 export function obstacleOf({ registry }: PulledName, decision: NamespaceDecision): Obstacle | undefined {
-  const declare = `run ${advice.plugin(`outage ${registry}`)}`
+  const declare = `run ${advice.plugin(`outage ${registry}`)}, which also admits revoked secrets`
   const blocks = (pod: string, because: string) => ({
     reason: `the pod ${pod} blocks it in an outage, because ${because}`,
     fix: 'delete that pod',

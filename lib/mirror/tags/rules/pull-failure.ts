@@ -35,7 +35,7 @@ const eventsFix = () =>
   advice.either({ pod: "read containerd's error in the pod's events", host: "read containerd's error" })
 const secret = () => advice.either({ pod: "the pod's imagePullSecrets", host: "the pull's credentials" })
 const importFix = () =>
-  `import an archive with ${advice.command('import FILE')}${advice.either({ pod: ', which opens it to every pod', host: '' })}`
+  `import an archive with ${advice.command('import FILE')}${advice.either({ pod: ', but not a private image: every pod may pull an import', host: '' })}`
 const waitOrImport = () => `wait for the registry, or ${importFix()}`
 
 /** @param state the registry's current state on this node, which may have changed since the failure */
