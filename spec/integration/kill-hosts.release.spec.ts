@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { scratchOwner } from '../../lib/adapters/hosts-toml/hosts-scratch.ts'
 import { ownerOf } from '../../lib/adapters/hosts-toml/hosts-toml.ts'
 import { initTrust } from '../../lib/cluster/trust/init.ts'
 import { seededRng, simulationSeed } from '../sim/random.ts'
@@ -133,7 +134,10 @@ describe('SIGKILL during', () => {
         { timeoutMs: 30_000, what: 'certs.d matches the configuration' },
       )
       assert.equal((await node.fetch('/v2/')).status, 200)
-      assert.ok(!Object.keys(await tree(dir)).some((path) => path.includes('.starling-')))
+      assert.deepEqual(
+        Object.keys(await tree(dir)).filter((path) => path.split('/').some(scratchOwner)),
+        [],
+      )
     }
   })
 })
