@@ -28,15 +28,15 @@ export function smallStores(registryUrl: string): DemoStores {
     },
     contentPath: (node) => containerdOf(node).contentPath,
     async pull(node, image, way) {
-      if (way === 'registry') return await containerdOf(node).pull(image, [registry])
+      if (way === 'registry') return void (await containerdOf(node).pull(image, { hosts: [registry] }))
       const mirror = await mirrorOf(node)
       try {
-        await containerdOf(node).pull(image, [mirror, registry])
+        await containerdOf(node).pull(image, { hosts: [mirror, registry] })
       } finally {
         mirror.close()
       }
     },
-    remove: (node, image) => containerdOf(node).remove(image),
+    remove: async (node, image) => containerdOf(node).remove(image),
     hints: () => [],
     async [Symbol.asyncDispose]() {
       for (const containerd of containerds.values()) containerd.stop()

@@ -1,15 +1,6 @@
-import { rmSync } from 'node:fs'
-import {
-  Server,
-  ServerCredentials,
-  type ServerUnaryCall,
-  type ServerWritableStream,
-  type ServiceDefinition,
-  type sendUnaryData,
-  status,
-  type UntypedServiceImplementation,
-} from '@grpc/grpc-js'
-import { loadProtocol, type Method } from '../../lib/adapters/stores/containerd/protocol.ts'
+import type { Writable } from 'node:stream'
+import { loadProtocol } from '../../lib/adapters/stores/containerd/protocol.ts'
+import { createGrpcServer, found } from './grpc-server.ts'
 
 /** The content of a scripted containerd. Tests modify it, with or without sending an event. */
 export interface ScriptedState {
@@ -19,8 +10,6 @@ export interface ScriptedState {
   images: Map<string, string>
   /** Digest → bytes. */
   contents: Map<string, Uint8Array>
-  /** Digest → size of a blob whose bytes are in the content directory. */
-  sizes: Map<string, number>
   labels: Map<string, Record<string, string>>
 }
 
@@ -39,9 +28,6 @@ export interface ScriptedContainerd {
   stop(): void
 }
 
-type Call = ServerUnaryCall<Record<string, unknown>, object>
-type Stream = ServerWritableStream<Record<string, unknown>, object>
-
 /** Protobuf field 1 as a string. */
 export function stringField(text: string): Uint8Array {
   const bytes = Buffer.from(text)
@@ -52,7 +38,7 @@ export function stringField(text: string): Uint8Array {
 
 /**
  * A scripted containerd API server. It simulates events of later versions, floods and malformed data, and works without
- * containerd installed. Without `contentPath`, content is read over gRPC.
+ * containerd installed. `startSmallContainerd` instead behaves correctly. Without `contentPath`, content is read over gRPC.
  */
 export async function startScripted(socket: string, contentPath?: string): Promise<ScriptedContainerd> {
   const protocol = loadProtocol()
@@ -61,102 +47,70 @@ export async function startScripted(socket: string, contentPath?: string): Promi
     namespaces: ['k8s.io'],
     images: new Map(),
     contents: new Map(),
-    sizes: new Map(),
     labels: new Map(),
   }
   const calls = new Map<string, number>()
-  const listening = new Set<Stream>()
-  const server = new Server()
-  const count = (name: string): void => void calls.set(name, (calls.get(name) ?? 0) + 1)
-  const service = (
-    methods: Record<string, Method<never, never>>,
-    handlers: Record<string, unknown>,
-  ): void => {
-    const definition = Object.fromEntries(
-      Object.entries(methods).map(([name, method]) => [name, { ...method, originalName: name }]),
-    )
-    server.addService(definition as unknown as ServiceDefinition, handlers as UntypedServiceImplementation)
-  }
-  const unary =
-    (name: string, answer: (request: Record<string, unknown>) => object | undefined) =>
-    (call: Call, done: sendUnaryData<object>): void => {
-      count(name)
-      const value = answer(call.request)
-      if (value === undefined) done({ code: status.NOT_FOUND, details: 'not found' })
-      else done(null, value)
+  const listening = new Set<Writable>()
+  const server = createGrpcServer()
+  const counted =
+    <Request, Response>(name: string, respond: (request: Request) => Response) =>
+    (request: Request): Response => {
+      calls.set(name, (calls.get(name) ?? 0) + 1)
+      return respond(request)
     }
   const image = (name: string): object | undefined => {
     const digest = state.images.get(name)
     return digest === undefined ? undefined : { name, target: { digest, mediaType: '', size: 0 } }
   }
   const info = (digest: string): object | undefined => {
-    const size = state.contents.get(digest)?.length ?? state.sizes.get(digest)
+    const size = state.contents.get(digest)?.length
     return size === undefined ? undefined : { digest, size, labels: state.labels.get(digest) ?? {} }
   }
   const content = { type: 'io.containerd.content.v1', id: 'content', exports: { root: contentPath } }
   const plugins = contentPath === undefined ? [] : [content]
 
-  service(
-    { version: protocol.version as never },
-    { version: unary('version', () => ({ version: state.version })) },
+  server.unary(
+    protocol.version,
+    counted('version', () => ({ version: state.version })),
   )
-  service({ plugins: protocol.plugins as never }, { plugins: unary('plugins', () => ({ plugins })) })
-  service(
-    { namespaces: protocol.namespaces as never },
-    { namespaces: unary('namespaces', () => ({ namespaces: state.namespaces.map((name) => ({ name })) })) },
+  server.unary(
+    protocol.plugins,
+    counted('plugins', () => ({ plugins })),
   )
-  service(
-    { imageGet: protocol.imageGet as never, imageList: protocol.imageList as never },
-    {
-      imageGet: unary('imageGet', ({ name }) => {
-        const found = image(String(name))
-        return found && { image: found }
-      }),
-      imageList: unary('imageList', () => ({ images: [...state.images.keys()].map((name) => image(name)) })),
-    },
+  server.unary(
+    protocol.namespaces,
+    counted('namespaces', () => ({ namespaces: state.namespaces.map((name) => ({ name })) })),
   )
-  service(
-    {
-      contentInfo: protocol.contentInfo as never,
-      contentList: protocol.contentList as never,
-      contentRead: protocol.contentRead as never,
-    },
-    {
-      contentInfo: unary('contentInfo', ({ digest }) => {
-        const found = info(String(digest))
-        return found && { info: found }
-      }),
-      contentList: (call: Stream) => {
-        count('contentList')
-        for (const digest of [...state.contents.keys(), ...state.sizes.keys()])
-          call.write({ info: [info(digest)] })
-        call.end()
-      },
-      contentRead: (call: Stream) => {
-        count('contentRead')
-        const bytes = state.contents.get(String(call.request.digest))
-        if (bytes === undefined) call.emit('error', { code: status.NOT_FOUND, details: 'not found' })
-        else call.end(void call.write({ data: bytes.subarray(Number(call.request.offset)) }))
-      },
-    },
+  server.unary(
+    protocol.imageGet,
+    counted('imageGet', ({ name }) => ({ image: found(image(name)) })),
   )
-  service(
-    { subscribe: protocol.subscribe as never },
-    {
-      subscribe: (call: Stream) => {
-        count('subscribe')
-        listening.add(call)
-        call.on('cancelled', () => listening.delete(call))
-        call.on('error', () => listening.delete(call))
-      },
-    },
+  server.unary(
+    protocol.imageList,
+    counted('imageList', () => ({ images: [...state.images.keys()].map(image) })),
   )
-  rmSync(socket, { force: true })
-  await new Promise<void>((resolve, reject) => {
-    server.bindAsync(`unix:${socket}`, ServerCredentials.createInsecure(), (error) =>
-      error === null ? resolve() : reject(error),
-    )
-  })
+  server.unary(
+    protocol.contentInfo,
+    counted('contentInfo', ({ digest }) => ({ info: found(info(digest)) })),
+  )
+  server.list(
+    protocol.contentList,
+    counted('contentList', () => [...state.contents.keys()].map((digest) => ({ info: [info(digest)] }))),
+  )
+  server.list(
+    protocol.contentRead,
+    counted('contentRead', ({ digest, offset }) => [
+      { data: found(state.contents.get(digest)).subarray(offset) },
+    ]),
+  )
+  server.stream(
+    protocol.subscribe,
+    counted('subscribe', (call) => {
+      listening.add(call)
+      for (const end of ['cancelled', 'error']) call.on(end, () => listening.delete(call))
+    }),
+  )
+  await server.listen(socket)
   const emit = (topic: string, fields: Uint8Array, namespace = 'k8s.io'): void => {
     for (const call of listening) call.write({ namespace, topic, event: { type_url: '', value: fields } })
   }
@@ -170,6 +124,6 @@ export async function startScripted(socket: string, contentPath?: string): Promi
       for (const call of listening) call.end()
       listening.clear()
     },
-    stop: () => server.forceShutdown(),
+    stop: server.stop,
   }
 }
