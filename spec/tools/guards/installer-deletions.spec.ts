@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { nameLabel } from '../../../lib/tools/cluster-installer/plan/objects.ts'
-import { agent, objectOf, onCluster, type Setup } from './fake-kubernetes.ts'
+import { onCluster, type Setup } from './fake-kubernetes.ts'
+import { agentWith, objectOf } from './fake-objects.ts'
 import { typeAtPrompts } from './scene.ts'
 
+const agent = agentWith()
 const namespace = objectOf('Namespace', 'starling')
 
 describe('a run that applies no release', () => {
@@ -33,7 +35,7 @@ describe('a run that applies no release', () => {
     const { changes } = await onCluster('install', { isOvertaken: true })(t, '--yes', '--dry-run')
     assert.deepEqual(
       changes.map((change) => change.split(' ')[0]),
-      ['Namespace', 'ConfigMap'],
+      ['Namespace', 'ConfigMap', 'Secret'],
     )
   })
 })
@@ -115,7 +117,7 @@ describe('the remaining objects of a directory', () => {
   for (const [title, command, setup, kinds] of cases)
     it(title, async (t) => {
       const { code, changes, output } = await onCluster(command, setup)(t, '--yes')
-      assert.ok(code === 0 || changes.includes('helm upgrade'), output)
+      assert.equal(code, 0, output)
       const deleted = changes.filter((change) => /mirror|of-another-tool/.test(change))
       assert.deepEqual(
         deleted,

@@ -1,0 +1,27 @@
+import { type KubeObject, nameLabel } from '../../../lib/tools/cluster-installer/plan/objects.ts'
+
+export const objectOf = (kind: string, name: string, label = name, rest = {}): KubeObject => ({
+  apiVersion: 'v1',
+  kind,
+  metadata: { name, uid: name, namespace: 'starling', labels: { [nameLabel]: label } },
+  ...rest,
+})
+
+export const hostPaths = {
+  socket: '/run/containerd/containerd.sock',
+  contentPath: '/var/lib/containerd/io.containerd.content.v1.content',
+  certsDir: '/etc/containerd/certs.d',
+}
+
+/** Starling's DaemonSet. */
+export function agentWith(nodeSelector: Record<string, unknown> = {}) {
+  const { metadata, ...object } = objectOf('DaemonSet', 'starling')
+  const spec = {
+    nodeSelector,
+    priorityClassName: 'system-node-critical',
+    containers: [{ name: 'starling', image: 'node', ports: [{ containerPort: 5001 }] }],
+    volumes: [{ name: 'certs', hostPath: { path: hostPaths.certsDir } }],
+  }
+  const annotations = { 'starling/withdraws': 'true', 'starling/config-revision': 'latest' }
+  return { ...object, metadata: { ...metadata, annotations }, spec: { template: { metadata: {}, spec } } }
+}
