@@ -1,11 +1,11 @@
 import { parseSync, Visitor } from 'rolldown/utils'
 
-interface Span {
+export interface Span {
   readonly start: number
   readonly end: number
 }
 
-/** Replaces one condition in a source file. */
+/** Replaces one expression in a source file. */
 export interface Mutant extends Span {
   readonly replacement: string
 }
@@ -52,8 +52,13 @@ export function mutantsOf(text: string): Mutant[] {
   return mutants.sort((a, b) => a.start - b.start || b.end - a.end)
 }
 
-export const mutated = (text: string, { start, end, replacement }: Mutant): string =>
-  text.slice(0, start) + replacement + text.slice(end)
+export const lineOf = (text: string, offset: number): number => text.slice(0, offset).split('\n').length
+
+/** Every line keeps its number. */
+export function mutated(text: string, { start, end, replacement }: Mutant): string {
+  const lineBreaks = text.slice(start, end).replace(/[^\n]/g, '')
+  return text.slice(0, start) + replacement + lineBreaks + text.slice(end)
+}
 
 /**
  * Returns source with the same behaviour, which appends a mutant's index to `traceFile` once that mutant could change a value.
