@@ -33,13 +33,13 @@ describe('tag resolution between nodes', () => {
 
   before(async () => {
     const configure = (config: object) => ({ ...config, excludeReferences: [`/team/secret:`] })
-    cluster = await createCluster({ nodes: 4, started: 3, mirrors: [registry], configure })
+    cluster = await createCluster({ nodes: 3, mirrors: [registry], configure })
     many = await buildImage({ seed: 'many', layers: [{ sizeBytes: 1000 }] })
     few = await buildImage({ seed: 'few', layers: [{ sizeBytes: 2000 }] })
     for (const index of [0, 1]) await putImage(cluster.node(index), `${registry}/team/app:1`, many)
     await putImage(cluster.node(2), `${registry}/team/app:1`, few)
     await putImage(cluster.node(2), `${registry}/team/app:latest`, few)
-    for (const node of cluster.nodes.slice(0, 3)) {
+    for (const node of cluster.nodes) {
       await eventually(async () => {
         const { disputed } = await node.ops<WhereView>(`where/${registry}/team/app:1`)
         return disputed.length === 2 && disputed.some((side) => side.holders === 2)
@@ -57,7 +57,7 @@ describe('tag resolution between nodes', () => {
   }
 
   it('a disputed tag is left to upstream, and the status of every node lists both digests', async () => {
-    for (const node of cluster.nodes.slice(0, 3)) {
+    for (const node of cluster.nodes) {
       const [line = '', ...more] = await eventually(async () => {
         const lines = await linesOf(node)
         return lines.length > 0 ? lines : undefined
@@ -140,28 +140,5 @@ describe('tag resolution between nodes', () => {
     const repositories = String((await holder.fetch(`/v2/_catalog?ns=${registry}`)).body)
     assert.ok(repositories.includes('team/open') && !repositories.includes('team/secret'), repositories)
     assert.equal((await holder.fetch(`/v2/team/secret/tags/list?ns=${registry}`)).status, 404)
-  })
-
-  it('a node with no mirrors opens no port, and starts sharing when a registry is added', async () => {
-    const node = cluster.node(3)
-    await putImage(node, `${registry}/team/late:1`, few)
-    await put(node.registriesFile, 'mirrors:\n')
-    await node.start()
-    const { sharing, registryListen, p2pListen } = await node.ops<StatusView>('status')
-    assert.deepEqual([sharing.active, registryListen, p2pListen], [false, [], []])
-    await assert.rejects(node.fetch('/v2/'), /ECONNREFUSED/)
-    await put(node.registriesFile, `mirrors:\n  ${registry}:\n`)
-    await eventually(async () => (await node.ops<StatusView>('status')).sharing.active, waits)
-    const path = `/v2/team/late/manifests/1?ns=${registry}`
-    await eventually(async () => (await cluster.node(0).fetch(path)).status === 200, waits)
-    await eventually(async () => (await node.fetch(pathOf(many.root.digest))).status === 200, waits)
-    await put(node.registriesFile, '')
-    await eventually(async () => !(await node.ops<StatusView>('status')).sharing.active, waits)
-    const refused = () =>
-      node.fetch('/v2/').then(
-        () => false,
-        (error: unknown) => String(error).includes('ECONNREFUSED'),
-      )
-    await eventually(refused, { ...waits, what: 'the end of the listener' })
   })
 })

@@ -50,21 +50,6 @@ ops: {socket: ops.sock}
     }
   })
 
-  it('opens its ports when a registry is added, and closes them when it is removed', async () => {
-    const node = await startNode(configFor(23_110), recordingLog())
-    try {
-      await writeFile(join(dir, 'registries.yaml'), 'mirrors:\n  docker.io:\n')
-      await eventually(() => node.view.status().sharing.active)
-      assert.deepEqual(node.view.status().registryListen, ['127.0.13.1:23110'])
-      assert.equal(node.view.peers().length, 1)
-      await writeFile(join(dir, 'registries.yaml'), 'mirrors: {}\n')
-      await eventually(() => !node.view.status().sharing.active)
-      assert.deepEqual(node.view.status().p2pListen, [])
-    } finally {
-      await node.stop()
-    }
-  })
-
   it('is not ready before it has written every hosts.toml', async () => {
     const names = Array.from({ length: 50 }, (_, index) => `registry-${index}.test`)
     await writeFile(join(dir, 'registries.yaml'), `mirrors: {${names.join(', ')}}`)

@@ -1,0 +1,121 @@
+// The copies that let an image start without its registry.
+
+import { keptNamespace } from '../../lib/base/core/kept-image.ts'
+import { createCluster } from './harness/cluster.ts'
+import { reloadsOn } from './harness/features.ts'
+import type { PushedImage } from './harness/registry.ts'
+
+const cluster = await createCluster()
+// A role in a flight would delay the copies.
+const a = await cluster.start('a', { flights: false })
+const b = await cluster.start('b', { flights: false, 'node.zone': 'east' })
+const reloads = reloadsOn(cluster)
+
+/** Each test has its own image, because a node waits for 40 s before it replaces a released copy. */
+let image: PushedImage
+let pod: Disposable | undefined
+
+async function runNewImage(): Promise<void> {
+  pod?.[Symbol.dispose]()
+  image = await cluster.seed(a)
+  pod = a.schedule(image).start()
+}
+
+const keepStatus = () => a.view.status().keep
+const keepers = () => [a, b].filter((node) => node.holds(image, keptNamespace)).map(({ name }) => name)
+/** The status lists the image once no node takes its missing copy. */
+const placement = () => ({
+  keepers: keepers(),
+  isShort: keepStatus()?.missing?.some(({ reference }) => reference.includes(`/${image.repository}:`)),
+})
+const onlyHere = { keepers: ['a'], isShort: true }
+const onBoth = { keepers: ['a', 'b'], isShort: false }
+const keeping = { 'keepUsed.enabled': true, 'keepUsed.crossZones': true }
+const ofNewImage = { with: keeping, prepare: runNewImage, waits: true } as const
+
+reloads('keepUsed.enabled', "keeps copies of a pod's image", {
+  ...ofNewImage,
+  cases: [
+    [true, ['a', 'b']],
+    [false, []],
+  ],
+  observe: keepers,
+})
+
+reloads('keepUsed.crossZones', 'lets a copy go to another zone', {
+  ...ofNewImage,
+  cases: [
+    [false, onlyHere],
+    [true, onBoth],
+  ],
+  observe: placement,
+})
+
+reloads('transfer.metered', 'keeps a copy from crossing that link', {
+  ...ofNewImage,
+  cases: [
+    [true, onlyHere],
+    [false, onBoth],
+  ],
+  observe: placement,
+})
+
+reloads('keepUsed.copies', 'sets the number of copies', {
+  ...ofNewImage,
+  with: { 'keepUsed.enabled': true },
+  cases: [
+    [2, onlyHere],
+    [1, { keepers: ['a'], isShort: false }],
+  ],
+  observe: placement,
+})
+
+reloads('keepUsed.exclude', 'exempts a repository', {
+  ...ofNewImage,
+  cases: [
+    [[], true],
+    [['registry.test'], false],
+  ],
+  observe: () => a.holds(image, keptNamespace),
+})
+
+reloads('keepUsed.period', 'sets the days until a copy expires', {
+  ...ofNewImage,
+  cases: [
+    ['2d', 2],
+    ['8d', 8],
+  ],
+  observe() {
+    const copy = a.containerd.store
+      .in(keptNamespace)
+      .images.values()
+      .find(({ target }) => target?.digest === image.root.digest)
+    return Math.floor((Date.parse(copy?.labels['containerd.io/gc.expire'] ?? '') - Date.now()) / 86_400_000)
+  },
+})
+
+const setsBudget = {
+  cases: [
+    ['1MiB', 2 ** 20],
+    ['2MiB', 2 ** 21],
+  ],
+  observe: (): number | undefined => keepStatus()?.budgetBytes,
+  waits: true,
+} as const
+const rule = [{ images: 'registry.test/idle', copies: 2 }]
+
+reloads('keepUsed.budget', 'limits the space of the copies', { ...setsBudget, with: keeping })
+
+reloads('keep', 'keeps an image that no pod runs', {
+  async prepare() {
+    image = await cluster.seed(a, 'idle:1')
+  },
+  cases: [
+    [rule, onBoth],
+    [undefined, { keepers: [], isShort: undefined }],
+  ],
+  observe: placement,
+  waits: true,
+})
+
+reloads('keepBudget', 'limits the space of those copies', { ...setsBudget, with: { keep: rule } })

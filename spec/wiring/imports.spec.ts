@@ -1,0 +1,205 @@
+// Images that come from archives, and the commands that the installer runs in pods.
+
+import assert from 'node:assert/strict'
+import { copyFile, mkdir, rename } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fakeKubectl } from '../support/fake-kubectl.ts'
+import { writeOciArchive } from '../support/oci-files.ts'
+import { buildIndex, hostPlatform, type TestImage } from '../support/oci-image.ts'
+import { replaceModule } from '../support/replace-module.ts'
+import { starlingSource } from '../support/starling-program.ts'
+import { runInProcess } from '../tools/guards/scene.ts'
+import { createCluster } from './harness/cluster.ts'
+import { becomes, changes, reloadsOn } from './harness/features.ts'
+import type { TestNode } from './harness/node.ts'
+
+const cluster = await createCluster()
+const { registry } = cluster
+const defaultConfigFile = join(cluster.dir, 'config.yaml')
+await replaceModule('lib/tools/cli/context.ts', (real) => ({ ...real, defaultConfigFile }))
+process.env.STARLING_IMPORTS_DIR = join(cluster.dir, 'config-map')
+const a = await cluster.start('a')
+const b = await cluster.start('b')
+const reloads = reloadsOn(cluster)
+
+let archives = 0
+
+async function archiveOf(name: string, image: TestImage): Promise<string> {
+  const file = join(cluster.dir, `${++archives}.tar`)
+  await writeOciArchive(file, [{ name, image }])
+  return file
+}
+
+/** An image that the registry refuses, and its archive. */
+async function privateArchive() {
+  const image = await registry.push('private/*:1')
+  return { image, file: await archiveOf(image.name, image) }
+}
+
+changes('starling import', 'pins an image, and shares it', async () => {
+  const { image, file } = await privateArchive()
+  assert.equal(await b.pull(image), 'failed')
+  await a.run('import', file)
+  await cluster.announced(a, image)
+  assert.deepEqual([a.hasPinned(image), await b.pull(image)], [true, 'peers'])
+})
+
+changes('starling remove', 'deletes an image from its node and from the catalog', async () => {
+  const image = await cluster.seed(a)
+  await a.run('remove', image.name)
+  await becomes(() => [a.holds(image), b.view.where(image.name).holders], [false, []])
+})
+
+changes(
+  'starling images',
+  'with --fix-labels adds the source labels that an image of ctr lacks',
+  async () => {
+    const image = await cluster.seed(a)
+    const { contents, images } = a.containerd.store.in('k8s.io')
+    const labelsOf = () => Object.keys(contents.get(image.layer)?.labels ?? {})
+    const pulled = labelsOf()
+    contents.set(image.layer, { digest: image.layer, size: image.layers[0]?.size ?? 0, labels: {} })
+    Object.assign(images.get(image.name) ?? {}, { labels: {} })
+    await a.run('images')
+    assert.deepEqual(labelsOf(), [])
+    await a.run('images', '--fix-labels')
+    assert.deepEqual(labelsOf(), pulled)
+  },
+)
+
+reloads('public.imports', 'lets any pod pull an import', {
+  with: { private: 'credentials' },
+  cases: [
+    [false, 'failed'],
+    [true, 'peers'],
+  ],
+  async observe() {
+    const { image, file } = await privateArchive()
+    await a.run('import', file)
+    await cluster.announced(a, image)
+    return b.pull(image)
+  },
+})
+
+/** Moves an archive into a directory of node a, and waits until the node has imported it. */
+async function importThrough(dir: string, name: string, image: TestImage): Promise<void> {
+  await mkdir(dir, { recursive: true })
+  await rename(await archiveOf(name, image), join(dir, `${archives}.tar`))
+  await becomes(() => a.view.status().imports?.files.some(({ images }) => images.includes(name)), true)
+}
+
+reloads('images.dir', 'selects the directory whose archives are imported', {
+  cases: [
+    ['archives', 'archives'],
+    [undefined, 'data/images'],
+  ],
+  async observe() {
+    const images = { archives: await registry.push(), 'data/images': await registry.push() }
+    for (const [dir, image] of Object.entries(images)) {
+      await mkdir(a.at(dir), { recursive: true })
+      await rename(await archiveOf(image.name, image), a.at(dir, `${archives}.tar`))
+    }
+    const imported = () => Object.entries(images).flatMap(([dir, image]) => (a.hasPinned(image) ? dir : []))
+    await becomes(() => imported().length > 0, true)
+    return imported().join()
+  },
+})
+
+reloads('images.platform', 'selects the platforms that are imported', {
+  cases: [
+    [`linux/${hostPlatform().architecture}`, [true, false]],
+    ['all', [true, true]],
+  ],
+  async observe() {
+    const platforms = [hostPlatform(), { os: 'linux', architecture: 's390x' }]
+    const parts = await Array.fromAsync(platforms, async (platform) => ({
+      platform,
+      image: await registry.push(undefined, { platform }),
+    }))
+    await importThrough(a.at('data/images'), `${registry.host}/index:${archives}`, await buildIndex(parts))
+    a.containerd.store.collect()
+    return parts.map(({ image }) => a.holds(image))
+  },
+})
+
+changes('starling plugin import', 'pins copies on several nodes, and defines the tag', async (t) => {
+  const step = `command=$2; shift 2; ${process.execPath} ${starlingSource} plugin $command --config ${cluster.dir}/$pod/config.yaml "$@"`
+  const kubectl = await fakeKubectl(cluster.dir, step)
+  await kubectl.setPods(['a', 'b'])
+  const image = await registry.push()
+  const file = await archiveOf(image.name, image)
+  await registry.push(`${image.repository}:1`)
+  t.after(() => cluster.reload({}))
+  await cluster.reload({ resolveTags: 'current' })
+  const { code, stderr } = await kubectl.plugin('import', file, '--copies=2')
+  assert.equal(code, 0, stderr)
+  assert.deepEqual([a.hasPinned(image), b.hasPinned(image)], [true, true])
+  assert.match(await b.run('imports', '--output=json'), /"state": ?"complete"/)
+  assert.equal(await b.containerd.pull(image.name), image.config.digest)
+})
+
+/** Runs a step of the installer in a node's pod, and returns its output. */
+async function runStep(node: TestNode, ...args: readonly string[]): Promise<string> {
+  const { main } = await import('../../lib/tools/cli/installer/main.ts')
+  await copyFile(node.configFile, defaultConfigFile)
+  const { code, output } = await runInProcess(main, ['installer', ...args])
+  assert.equal(code, 0, output)
+  return output
+}
+
+const has = ({ containerd }: TestNode, digest: string) => containerd.store.in('k8s.io').contents.has(digest)
+
+changes('kubectl starling add-test-image', 'stores an image that only this node has', async () => {
+  const digest = await runStep(a, 'add-test-image')
+  assert.deepEqual([has(a, digest), has(b, digest)], [true, false])
+})
+
+changes(
+  'kubectl starling pull-test-image',
+  'makes containerd pull that image from the peer, and removes it',
+  async () => {
+    const digest = await runStep(a, 'add-test-image')
+    assert.deepEqual(JSON.parse(await runStep(b, 'pull-test-image', digest)), { outcome: 'pulled' })
+    assert.equal(has(b, digest), false)
+  },
+)
+
+changes('kubectl starling remove-test-image', 'deletes that image', async () => {
+  const digest = await runStep(a, 'add-test-image')
+  await runStep(a, 'remove-test-image')
+  assert.equal(has(a, digest), false)
+})
+
+changes(
+  'kubectl starling repair-step',
+  'restores a discarded layer through the pull of a carrier',
+  async (t) => {
+    const step = async (action: string, request: object) =>
+      JSON.parse(await runStep(a, 'repair-step', action, JSON.stringify(request)))
+    a.containerd.discardsLayers = true
+    t.after(() => Object.assign(a.containerd, { discardsLayers: false }) && cluster.reload({}))
+    const image = await registry.push()
+    await a.pull(image)
+    await cluster.reload({ retainLayers: true })
+    assert.equal(a.holds(image), false)
+    const { carrier } = await step('repair-start', { id: 'a1', image: { name: image.name }, restored: [] })
+    await a.containerd.pull(`${registry.host}/${image.repository}@${carrier}`)
+    await becomes(async () => (await step('repair-wait', { id: 'a1', phase: 'carrier' })).phase, 'done')
+    await step('repair-end', { id: 'a1' })
+    a.containerd.store.collect()
+    assert.deepEqual([a.holds(image), has(a, carrier)], [true, false])
+  },
+)
+
+changes(
+  'kubectl starling withdraw',
+  "removes a stopped agent's mirror entry, unless the operator manages the files",
+  async () => {
+    await b.stop()
+    for (const manageHosts of [false, true]) {
+      await b.write({ manageHosts })
+      await runStep(b, 'withdraw')
+      assert.equal(await b.usesMirror(), !manageHosts)
+    }
+  },
+)

@@ -1,0 +1,216 @@
+// The steps of `kubectl starling install`, from its command line to the state of the cluster.
+
+import assert from 'node:assert/strict'
+import { globSync } from 'node:fs'
+import { readdir, readFile } from 'node:fs/promises'
+import { describe, it } from 'node:test'
+import { version } from '../../lib/base/system/version.ts'
+import { fakeDigest } from '../support/fake-cluster.ts'
+import { agentWith, objectOf } from '../tools/guards/fake-objects.ts'
+import { scratchDir } from '../tools/guards/scene.ts'
+import { changes } from './harness/features.ts'
+import {
+  agents,
+  empty,
+  failAt,
+  installed,
+  interruptAt,
+  onBoth,
+  patchOff,
+  releaseOf,
+  run,
+} from './harness/installer.ts'
+
+changes(
+  'kubectl starling install',
+  'inspects the nodes, starts the agents, and verifies a transfer',
+  async (t) => {
+    const cluster = empty({ problems: ['DISK_LOW'] })
+    const output = await run(t, cluster, 'install --set=retainLayers=false')
+    assert.deepEqual(cluster.commands, [
+      ...onBoth('installer inspect (0)'),
+      'a: installer add-test-image',
+      'b: installer pull-test-image digest',
+      'a: installer remove-test-image',
+    ])
+    assert.deepEqual(cluster.names('Pod'), agents)
+    assert.deepEqual(cluster.changes, ['helm upgrade', 'annotate starling/config-revision=latest'])
+    const { retainLayers, program } = releaseOf(cluster)?.values ?? {}
+    assert.equal(retainLayers, false)
+    assert.deepEqual(cluster.names('ConfigMap'), [`starling-program-${program?.digest?.slice(0, 16)}-0`])
+    const namespace = cluster.objects.find(({ metadata }) => metadata.name === 'starling')
+    assert.equal(namespace?.metadata.labels?.['pod-security.kubernetes.io/enforce'], 'privileged')
+    assert.match(output, /WARNING: from the notes.*\[DISK_LOW\]/s)
+  },
+)
+
+describe('kubectl starling install', () => {
+  it("keeps a release's values and the programs in its history, and deletes other programs", async (t) => {
+    const values = { shareLatest: true, program: { digest: 'earlier' } }
+    const objects = [objectOf('ConfigMap', 'starling-program-earlier-0', 'starling-program')]
+    const cluster = installed({ revisions: [{ version: '0.11.0', values }], objects })
+    await run(t, cluster, 'install')
+    assert.deepEqual([releaseOf(cluster)?.version, releaseOf(cluster)?.values.shareLatest], [version, true])
+    assert.deepEqual(
+      cluster.names('ConfigMap').filter((name) => /earlier|other/.test(name)),
+      ['starling-program-earlier-0'],
+    )
+    assert.ok(
+      ['--reset-values', '--force-conflicts', '--history-max=0'].every((flag) =>
+        cluster.helm.upgradeArgs.includes(flag),
+      ),
+    )
+  })
+
+  it('limits the history itself', async (t) => {
+    const cluster = installed({ revisions: Array(12).fill({ version, values: {} }) })
+    await run(t, cluster, 'install')
+    assert.equal(cluster.helm.history().length, 10)
+  })
+
+  it('discards an abandoned revision, but waits for a recent one', async (t) => {
+    for (const [ageMs, exitCode] of [
+      [600_000, 0],
+      [0, 1],
+    ] as const) {
+      const pending = {
+        version,
+        values: {},
+        status: 'pending-upgrade',
+        updated: new Date(Date.now() - ageMs).toISOString(),
+      }
+      const cluster = installed({ revisions: [{ version, values: {} }, pending] })
+      await run(t, cluster, 'install', exitCode)
+      assert.equal(releaseOf(cluster)?.status, exitCode === 0 ? 'deployed' : 'pending-upgrade')
+    }
+  })
+
+  it('restarts a crashed pod, and fails if it crashes again', async (t) => {
+    for (const [until, exitCode] of [
+      ['until deleted', 0],
+      ['always', 1],
+    ] as const) {
+      const cluster = installed()
+      cluster.crashing.set('starling-b', until)
+      assert.equal(
+        /b: .*\[POD_FAILED\]|INSTALL_FAILED.*b: /.test(await run(t, cluster, 'install', exitCode)),
+        exitCode === 1,
+      )
+    }
+  })
+
+  it('reports a restart during the rollout', async (t) => {
+    const cluster = empty()
+    cluster.crashing.set('starling-b', 'always')
+    assert.match(await run(t, cluster, 'install', 1), /b: .*\[POD_RESTARTED\]/)
+  })
+
+  it('fails if a node reports an error', async (t) => {
+    assert.match(
+      await run(t, empty({ problems: ['STORE_UNAVAILABLE'], severity: 'error' }), 'install', 1),
+      /a, b: .*\[STORE_UNAVAILABLE\]/,
+    )
+  })
+
+  it('removes the test image after a failed or interrupted transfer', async (t) => {
+    for (const [disturb, exitCode] of [
+      [failAt, 1],
+      [interruptAt, 130],
+    ] as const) {
+      const cluster = empty()
+      disturb(cluster, /pull-test-image/)
+      assert.equal(
+        (await run(t, cluster, 'install', exitCode)).includes('[TRANSFER_FAILED]'),
+        disturb === failAt,
+      )
+      assert.equal(cluster.commands.at(-1), 'a: installer remove-test-image')
+    }
+  })
+
+  it('only delivers the settings if no registry is shared', async (t) => {
+    const cluster = installed()
+    await run(t, cluster, 'install --set=mirrors=null')
+    assert.deepEqual(
+      [cluster.commands, cluster.changes.at(-1)],
+      [onBoth('installer inspect (2)'), 'annotate starling/config-revision=latest'],
+    )
+  })
+
+  it('points to repair if it retains layers and an image in use lacks some', async (t) => {
+    const workload = objectOf('Pod', 'app', 'app', {
+      spec: { nodeName: 'a', containers: [{ name: 'app', image: 'app' }] },
+      status: { containerStatuses: [{ name: 'app', imageID: fakeDigest('app') }] },
+    })
+    for (const isOn of [true, false]) {
+      const output = await run(t, installed({ objects: [workload] }), `install --set=retainLayers=${isOn}`)
+      assert.equal(output.includes('kubectl starling repair'), isOn)
+    }
+  })
+
+  it('leaves nothing behind if it is interrupted during the inspection', async (t) => {
+    for (const cluster of [empty(), installed()]) {
+      const before = structuredClone(cluster.objects)
+      interruptAt(cluster, /logs/)
+      await run(t, cluster, 'install', 130)
+      assert.deepEqual(cluster.objects, before)
+    }
+  })
+
+  it('replaces the temporary pods of an interrupted run', async (t) => {
+    const objects = ['starling-inspect', 'starling-cleanup'].map((name) =>
+      objectOf('DaemonSet', name, name, { spec: agentWith({ any: 'label' }).spec }),
+    )
+    const cluster = installed({ objects })
+    await run(t, cluster, 'install')
+    assert.deepEqual(cluster.names('DaemonSet'), ['starling'])
+  })
+
+  it('skips a node whose inspection fails, and fails if all do', async (t) => {
+    const cluster = empty()
+    failAt(cluster, /logs/)
+    assert.match(await run(t, cluster, 'install', 1), /a, b: .*\[POD_FAILED\]/)
+    assert.deepEqual(cluster.changes, [])
+    failAt(cluster, /logs starling-inspect-b/)
+    assert.match(await run(t, cluster, 'install'), /b: .*\[POD_FAILED\]/)
+    assert.deepEqual(releaseOf(cluster)?.values.skippedNodes, ['b'])
+  })
+
+  it('takes a port that a node uses for a conflict, unless Starling itself uses it', async (t) => {
+    const inspection = { takenPorts: ['TCP 5001'] }
+    assert.match(await run(t, empty({ inspection }), 'install', 1), /\[PORT_UNAVAILABLE\]/)
+    await run(t, installed({ inspection }), 'install')
+  })
+
+  it('keeps a pause, also one that a patch has started', async (t) => {
+    for (const cluster of [installed({ isPaused: true }), installed()]) {
+      if (cluster.names('Pod').length > 0) patchOff(cluster)
+      await run(t, cluster, 'install')
+      assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)?.values.paused], [[], true])
+    }
+  })
+
+  it('finishes a pause that a value starts, and names the imports that it affects', async (t) => {
+    const cluster = installed()
+    assert.match(await run(t, cluster, 'install --set=paused=true'), /registry.test\/imported:1/)
+    assert.deepEqual(cluster.commands.slice(2), onBoth('installer withdraw (0)'))
+  })
+
+  it('only writes a directory with --output-dir, and warns of a Helm release', async (t) => {
+    for (const cluster of [empty(), installed()]) {
+      const [dir, before] = [await scratchDir(t), structuredClone(cluster.objects)]
+      const output = await run(t, cluster, `install --output-dir=${dir}`)
+      const texts = await Promise.all(globSync(`${dir}/**/*.yaml`).map((file) => readFile(file, 'utf8')))
+      const kinds = ['ConfigMap', 'DaemonSet'].filter((kind) =>
+        texts.some((text) => new RegExp(`^kind: "?${kind}`, 'm').test(text)),
+      )
+      assert.deepEqual([kinds, cluster.objects], [['ConfigMap', 'DaemonSet'], before])
+      assert.equal(output.includes('[ALREADY_INSTALLED]'), releaseOf(cluster) !== undefined)
+    }
+  })
+
+  it('writes no credentials to a directory', async (t) => {
+    const dir = await scratchDir(t)
+    await run(t, empty(), `install --output-dir=${dir} --set=registryConfigs.hub.auth.password="secret"`, 2)
+    assert.deepEqual(await readdir(dir), [])
+  })
+})

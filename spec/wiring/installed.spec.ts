@@ -1,0 +1,155 @@
+// The commands of `kubectl starling` that pause, restore or remove a release.
+
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { version } from '../../lib/base/system/version.ts'
+import { changes } from './harness/features.ts'
+import { agents, empty, installed, nodes, onBoth, patchOff, releaseOf, run } from './harness/installer.ts'
+
+changes('kubectl starling pause', 'stops the agents, and then withdraws the mirror', async (t) => {
+  const cluster = installed()
+  assert.match(await run(t, cluster, 'pause'), /registry.test\/imported:1/)
+  assert.deepEqual([cluster.names('Pod'), cluster.names('DaemonSet')], [[], ['starling']])
+  assert.deepEqual(
+    [releaseOf(cluster)?.values, cluster.commands],
+    [{ paused: true }, onBoth('installer withdraw (0)')],
+  )
+  await run(t, cluster, 'pause')
+  assert.deepEqual(cluster.changes, ['helm upgrade'])
+})
+
+changes(
+  'kubectl starling resume',
+  'starts the agents after a pause or a patch, and waits for them',
+  async (t) => {
+    for (const cluster of [installed({ isPaused: true }), installed()]) {
+      if (cluster.names('Pod').length > 0) patchOff(cluster)
+      await run(t, cluster, 'resume')
+      assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)?.values], [agents, {}])
+      cluster.crashing.set('starling-a', 'always')
+      await run(t, cluster, 'resume', 1)
+    }
+  },
+)
+
+for (const command of ['pause', 'uninstall'])
+  it(`kubectl starling ${command} fails while the agents keep running`, async (t) => {
+    const cluster = installed()
+    const pods = cluster.kubectl(['get', 'pods'])
+    cluster.intercept = (line) => (line === 'kubectl get pods' ? pods : undefined)
+    assert.match(await run(t, cluster, `${command} --timeout=20ms`, 1), /a, b: .*\[POD_FAILED\]/)
+  })
+
+it("a task gets the agents' priority, with a quota that ends with it", async (t) => {
+  const cluster = installed()
+  cluster.crashing.set('starling-cleanup-b', 'always')
+  await run(t, cluster, 'uninstall', 1)
+  const [name, priorityClassName] = ['starling-cleanup', 'system-node-critical']
+  const scope = { scopeName: 'PriorityClass', operator: 'In', values: [priorityClassName] }
+  assert.partialDeepStrictEqual(cluster.objects.slice(-2), [
+    { kind: 'DaemonSet', spec: { template: { spec: { priorityClassName } } } },
+    {
+      apiVersion: 'v1',
+      kind: 'ResourceQuota',
+      metadata: { ownerReferences: [{ apiVersion: 'apps/v1', kind: 'DaemonSet', name, uid: name }] },
+      spec: { hard: { pods: '1M' }, scopeSelector: { matchExpressions: [scope] } },
+    },
+  ])
+})
+
+describe('a pause', () => {
+  it("patches another tool's DaemonSet, with a warning", async (t) => {
+    const cluster = empty({ installedBy: 'another tool' })
+    for (const [command, pods] of [
+      ['pause', []],
+      ['resume', agents],
+    ] as const) {
+      assert.match(await run(t, cluster, command), /\[CHANGED_OUTSIDE_HELM\]/)
+      assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)], [pods, undefined])
+    }
+  })
+
+  it('falls back to the last applied values if those of a failed revision fail again', async (t) => {
+    const revisions = [
+      { version, values: { shareLatest: true } },
+      { version, values: { rejected: true }, status: 'failed' },
+    ]
+    const cluster = installed({ revisions })
+    await run(t, cluster, 'pause')
+    assert.deepEqual(releaseOf(cluster)?.values, { shareLatest: true, paused: true })
+  })
+
+  it('warns of a node on which the withdrawal fails', async (t) => {
+    const cluster = installed()
+    cluster.crashing.set('starling-cleanup-b', 'always')
+    assert.match(await run(t, cluster, 'pause'), /warning: b: .*\[POD_FAILED\]/)
+  })
+})
+
+changes(
+  'kubectl starling rollback',
+  'restores the earlier version with its values, and neither starts nor ends a pause',
+  async (t) => {
+    for (const paused of [false, true]) {
+      const revisions = [
+        { version: '0.11.0', values: { shareLatest: true } },
+        { version, values: { paused } },
+      ]
+      const cluster = installed({ revisions })
+      assert.match(await run(t, cluster, 'rollback'), /shareLatest/)
+      const { version: restored, values, description } = releaseOf(cluster) ?? {}
+      assert.deepEqual([restored, values?.shareLatest, description], ['0.11.0', true, 'Rollback to 1'])
+      assert.deepEqual(cluster.names('Pod'), paused ? [] : agents)
+    }
+  },
+)
+
+describe('kubectl starling rollback', () => {
+  it('selects a version with --to, and fails if its pods crash', async (t) => {
+    const cluster = installed({
+      revisions: ['0.9.0', '0.10.0', version].map((one) => ({ version: one, values: {} })),
+    })
+    cluster.crashing.set('starling-a', 'always')
+    await run(t, cluster, 'rollback --to=0.9.0', 1)
+    assert.equal(releaseOf(cluster)?.version, '0.9.0')
+  })
+
+  it('keeps a pause that a patch has started', async (t) => {
+    const cluster = installed()
+    patchOff(cluster)
+    await run(t, cluster, 'rollback')
+    assert.deepEqual(cluster.names('Pod'), [])
+  })
+})
+
+changes(
+  'kubectl starling uninstall',
+  'stops the agents, then cleans each node, and leaves only the namespace',
+  async (t) => {
+    const cluster = installed({ countsTemporary: true })
+    assert.match(await run(t, cluster, 'uninstall'), /registry.test\/imported:1/)
+    assert.deepEqual(cluster.commands, onBoth('cleanup --certs-d (0)'))
+    assert.ok(cluster.changes.includes('ResourceQuota starling-cleanup-1'))
+    assert.deepEqual(
+      cluster.objects.map(({ metadata }) => metadata.name),
+      ['kube-system', ...nodes, 'starling'],
+    )
+  },
+)
+
+it('kubectl starling uninstall fails while a node is not cleaned, and continues in the next run', async (t) => {
+  const cluster = installed()
+  cluster.crashing.set('starling-cleanup-b', 'always')
+  assert.match(await run(t, cluster, 'uninstall', 1), /b: .*\[POD_FAILED\]/)
+  assert.deepEqual(cluster.names('DaemonSet'), ['starling-cleanup'])
+  cluster.crashing.set('starling-cleanup-b', 'until deleted')
+  await run(t, cluster, 'uninstall')
+  assert.deepEqual(cluster.names('DaemonSet'), [])
+})
+
+for (const command of ['install', 'uninstall', 'pause', 'resume', 'rollback'])
+  it(`kubectl starling ${command} changes nothing without its permissions`, async (t) => {
+    const cluster = installed({ denied: 'daemonsets', countsTemporary: true })
+    assert.match(await run(t, cluster, command, 1), /\[PERMISSION_MISSING\]/)
+    assert.deepEqual(cluster.changes, [])
+  })

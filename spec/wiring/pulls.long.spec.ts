@@ -1,0 +1,213 @@
+// Which pulls the cluster serves: tags, private images and outages.
+
+import assert from 'node:assert/strict'
+import { before, describe, it } from 'node:test'
+import { impossibleDigest } from '../../lib/base/core/tag-check.ts'
+import { eventually } from '../support/eventually.ts'
+import { plainHost } from '../support/small-containerd.ts'
+import { createCluster, mirrorsNothing } from './harness/cluster.ts'
+import { becomes, changes, reloadsOn } from './harness/features.ts'
+import { ports, type TestNode, waits } from './harness/node.ts'
+import { credentials } from './harness/registry.ts'
+
+const cluster = await createCluster()
+const { registry } = cluster
+// A role in a flight would delay the kept copies.
+const a = await cluster.start('a', { flights: false })
+const b = await cluster.start('b', { flights: false })
+const c = await cluster.add('c')
+const reloads = reloadsOn(cluster)
+const reloadsOnThird = reloadsOn(c)
+
+const upstreamOf = ({ view }: TestNode) =>
+  view.status().upstreams?.find((one) => one.registry === registry.host)
+
+it('a pull comes from a peer that has the image, and from the registry once that peer has deleted it', async () => {
+  const [kept, deleted] = [await cluster.seed(a), await cluster.seed(a)]
+  a.containerd.remove(deleted.name)
+  await becomes(() => b.view.where(deleted.name).holders, [])
+  assert.deepEqual([await b.pull(kept), await b.pull(deleted)], ['peers', 'registry'])
+})
+
+it('a node rejoins when it mirrors a registry again', async () => {
+  const [own, other] = [await cluster.seed(b), await cluster.seed(a)]
+  await b.reload(mirrorsNothing)
+  assert.deepEqual([b.view.status().p2pListen, await b.statusOf(b.layerUrl(own))], [[], 'ECONNREFUSED'])
+  await cluster.reload({})
+  await Promise.all([cluster.announced(b, own), cluster.announced(a, other)])
+  assert.deepEqual([await a.pull(own), await b.pull(other)], ['peers', 'peers'])
+})
+
+reloads('excludeReferences', 'keeps an image from peers', {
+  cases: [
+    [[':secret$'], 'registry'],
+    [undefined, 'peers'],
+  ],
+  observe: async () => b.pull(await cluster.seed(a, '*:secret')),
+})
+
+reloads('shareLatest', 'lets peers resolve the tag latest', {
+  cases: [
+    [true, 'peers'],
+    [false, 'failed'],
+  ],
+  async observe() {
+    const image = await cluster.seed(a, '*:latest')
+    using _ = cluster.outage()
+    return await b.pull(image)
+  },
+})
+
+reloads('resolveTags', 'selects the build of a moved tag, and whether a tag works in an outage', {
+  cases: [
+    [false, { moved: 'new', inOutage: 'failed' }],
+    ['current', { moved: 'new', inOutage: 'peers' }],
+    ['fresh', { moved: 'new', inOutage: 'peers' }],
+    [true, { moved: 'old', inOutage: 'peers' }],
+  ],
+  async observe() {
+    const [old, other] = [await cluster.seed(a), await cluster.seed(a)]
+    await registry.push(`${old.repository}:1`)
+    const moved = (await b.containerd.pull(old.name)) === old.config.digest ? 'old' : 'new'
+    using _ = cluster.outage()
+    return { moved, inOutage: await b.pull(other) }
+  },
+})
+
+reloads('private', 'makes the registry authorize a pull', {
+  cases: [
+    [undefined, ['peers', 'peers']],
+    [['registry.test/private'], ['failed', 'peers']],
+    ['credentials', ['failed', 'peers']],
+  ],
+  async observe() {
+    const image = await cluster.seed(a, 'private/*:1')
+    return [await b.pull(image), await b.pull(image, credentials)]
+  },
+})
+
+reloads('public.repositories', 'exempts a repository from private', {
+  with: { private: 'credentials' },
+  cases: [
+    [['registry.test/private'], 'peers'],
+    [undefined, 'failed'],
+  ],
+  observe: async () => b.pull(await cluster.seed(a, 'private/*:1')),
+})
+
+const outageSettings = { private: 'credentials', resolveTags: 'current', 'keepUsed.enabled': true }
+
+/** An image that the namespace `shop` runs on node a. */
+async function runPrivateImage(lifetime: DisposableStack) {
+  const image = await cluster.seed(a, 'private/*:1')
+  lifetime.use(a.schedule(image, 'shop')).start()
+  await eventually(
+    async () => (await b.view.listImages({ search: image.name })).items[0]?.kept?.by.length,
+    waits,
+  )
+  await becomes(async () => (await b.view.listImages({ search: image.name })).items[0]?.inUse, true)
+  return image
+}
+
+reloads(
+  'public.duringOutage',
+  "opens a private image in an outage, and counts a namespace's pull as private",
+  {
+    with: { ...outageSettings, 'keepUsed.copies': 1 },
+    cases: [
+      [false, { stranger: 'failed', owner: 'failed' }],
+      ['namespaces', { stranger: 'failed', owner: 'peers' }],
+      [true, { stranger: 'peers', owner: 'peers' }],
+    ],
+    async observe(audience) {
+      using lifetime = new DisposableStack()
+      const image = await runPrivateImage(lifetime)
+
+      using _ = cluster.outage()
+      const privatePulls = () => b.metric('starling_pulls_without_registry_total{access="private"}')
+      let served = await privatePulls()
+      const pullIn = async (namespace: string) => {
+        using _pod = b.schedule(image, namespace)
+        const source = await b.pull(image, credentials)
+        if (source === 'peers' && audience === 'namespaces') await becomes(privatePulls, ++served)
+        return source
+      }
+      return { stranger: await pullIn('other'), owner: await pullIn('shop') }
+    },
+  },
+)
+
+changes(
+  'starling outage',
+  'lets a namespace pull its private image although the registry refuses it',
+  async (t) => {
+    t.after(() => cluster.reload({}))
+    await cluster.reload({ ...outageSettings, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' })
+    using lifetime = new DisposableStack()
+    const image = await runPrivateImage(lifetime)
+    lifetime.use(b.schedule(image, 'shop'))
+    assert.equal(await b.pull(image), 'failed')
+    await a.run('outage', registry.host, '--for=1h')
+    await eventually(async () => (await b.run('outage', '--output=json')).includes(registry.host), waits)
+    assert.equal(await b.pull(image), 'peers')
+    await a.run('outage', registry.host, '--end')
+  },
+)
+
+it("a stall of one node's registry starts a probe through containerd, and makes its peers check theirs", async (t) => {
+  t.after(() => cluster.reload({}))
+  await cluster.reload({ resolveTags: 'current' })
+  const image = await cluster.seed(a)
+  const hints = () => a.metric('starling_outage_hints_total{kind="stall"}')
+  const [before, stall] = [await hints(), Promise.withResolvers<void>()]
+  t.after(() => stall.resolve())
+  let isProbed = false
+  using _ = registry.intercept(({ url = '' }) => {
+    isProbed ||= url.includes(impossibleDigest)
+    return stall.promise
+  })
+  const pulled = b.pull(image)
+  await becomes(async () => [await hints(), isProbed], [before + 1, true])
+  stall.resolve()
+  assert.equal(await pulled, 'peers')
+})
+
+it('a pull that neither the cluster nor the registry can serve is reported', async (t) => {
+  t.after(() => cluster.reload({}))
+  await cluster.reload({ resolveTags: 'current' })
+  const image = await registry.push()
+  using _ = cluster.outage()
+  assert.equal(await b.pull(image), 'failed')
+  await becomes(
+    async () => [upstreamOf(b)?.state, upstreamOf(b)?.failingPulls.includes(image.name)],
+    ['down', true],
+  )
+})
+
+describe('with a third node', () => {
+  before(() => c.restart({ bootstrap: [] }))
+
+  reloadsOnThird('bootstrap', 'makes it join', {
+    cases: [
+      [[], 1],
+      [[`${a.address}:${ports.p2p}`], 3],
+    ],
+    observe: () => c.view.status().members.alive,
+    waits: true,
+  })
+
+  reloads('disputedTags', 'serves the build of the majority', {
+    cases: [
+      ['refuse', 404],
+      ['majority', 200],
+    ],
+    async observe() {
+      const old = await cluster.seed(a)
+      await c.pull(old)
+      const moved = await registry.push(`${old.repository}:1`)
+      await b.containerd.pull(moved.name, { hosts: [plainHost(registry.url)] })
+      await becomes(() => a.view.where(old.name).disputed.map(({ holders }) => holders), [2, 1])
+      return a.statusOf(a.layerUrl(old).replace(/blobs.*\?/, 'manifests/1?'), { method: 'HEAD' })
+    },
+  })
+})

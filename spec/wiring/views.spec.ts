@@ -1,0 +1,114 @@
+// What the ops API, the metrics and the commands report after one pull between two nodes.
+
+import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { it } from 'node:test'
+import type { HistoryView } from '../../lib/base/core/activity-view.ts'
+import { opsJson } from '../support/cluster/ops-client.ts'
+import { eventually } from '../support/eventually.ts'
+import { unpackBundle } from '../tools/cli/unpack-bundle.ts'
+import { createCluster } from './harness/cluster.ts'
+import { becomes } from './harness/features.ts'
+import { starling, type TestNode, waits } from './harness/node.ts'
+
+const cluster = await createCluster()
+const a = await cluster.start('a')
+const b = await cluster.start('b')
+const layers = [{ sizeBytes: 5000 }, { sizeBytes: 300_000 }]
+const image = await cluster.seed(a, undefined, { layers })
+const imageBytes = image.blobs.values().reduce((sum, { descriptor }) => sum + descriptor.size, 0)
+await b.pull(image)
+
+async function totalOf(node: TestNode, what: 'here' | 'neighbours' | 'given' | 'requests' | 'misses') {
+  const { slots } = await opsJson<HistoryView>(node.at('ops.sock'), 'history')
+  return slots.reduce((total, slot) => total + slot[what], 0)
+}
+
+/** The output of a command on node b, once it matches. */
+const shows = (pattern: RegExp, ...args: string[]) =>
+  eventually(async () => assert.match(await b.run(...args), pattern) ?? true, waits)
+
+it('both nodes list the transfer, with its source and its client', async () => {
+  const transferOf = ({ view }: TestNode) =>
+    eventually(
+      () => view.transfers().recent.find(({ target, source }) => target === image.layer && source !== 'none'),
+      waits,
+    )
+  const bytes = image.layers.at(-1)?.size
+  assert.partialDeepStrictEqual(await transferOf(b), {
+    state: 'done',
+    source: 'peer',
+    from: ['a'],
+    client: null,
+    bytes,
+    sizeBytes: bytes,
+  })
+  assert.partialDeepStrictEqual(await transferOf(a), { state: 'done', client: 'b' })
+})
+
+it('each node counts the bytes once, and any node sums them up', async () => {
+  await becomes(async () => (await totalOf(b, 'neighbours')) + (await totalOf(b, 'here')), imageBytes)
+  // The tag's lookup has left the manifest in memory. Before that, the node has read it and the configuration for the build's platform.
+  assert.equal(await totalOf(b, 'here'), image.root.size)
+  const given = imageBytes + image.root.size + image.config.size
+  await becomes(() => totalOf(a, 'given'), given)
+  const { nodes, ...sums } = await a.view.activity()
+  assert.partialDeepStrictEqual(sums, { asked: 2, answered: 2, given })
+  assert.deepEqual(
+    nodes.map(({ name }) => name),
+    ['a', 'b'],
+  )
+})
+
+it('only the first pull has missed the cluster, and the metrics have both', async () => {
+  await becomes(
+    () => Promise.all([totalOf(a, 'misses'), totalOf(b, 'misses'), totalOf(b, 'requests')]),
+    [5, 0, 5],
+  )
+  const series = [
+    [b, 'starling_pulled_bytes_total'],
+    [b, 'spegel_mirror_requests_total'],
+    [a, 'spegel_advertised_images'],
+  ] as const
+  for (const [node, name] of series) assert.ok((await node.metric(name)) > 0, name)
+})
+
+it('top, events and the completion show the nodes and the pull', async () => {
+  await shows(/^2 of 2 nodes up, as seen by b; .*^b\* +alive /ms, 'top')
+  await shows(/member +a\b/, 'events')
+  await shows(/pull +registry\.test\/app-1:1: .* from a/, 'events')
+  assert.equal(await starling('complete', `starling drain-check --socket ${b.at('ops.sock')} `), 'a\nb\n')
+})
+
+it('explain describes the recent pulls, and the next one although only a peer has its manifest', async () => {
+  const [next, unknown] = [await cluster.seed(a, undefined, { layers }), await cluster.registry.push()]
+  const { content } = await b.view.explain(next.name)
+  assert.deepEqual(
+    content.map(({ kind, here, holders }) => [kind, here, ...holders]),
+    ['manifest', 'config', 'layer', 'layer'].map((kind) => [kind, false, 'a']),
+  )
+  await shows(/^peer order +ok +a is tried first/m, 'explain', next.name)
+  await shows(/^layer +sha256:\w+ +295 KiB +no +1 +a$/m, 'explain', next.name)
+  await b.pull(unknown)
+  await shows(/app-1:1 +\w+ +\d+ KiB +a /, 'explain', '--last')
+  await shows(new RegExp(`${unknown.repository}:1 .* the registry `), 'explain', '--last')
+})
+
+it('pull names the source of each layer, and stores nothing', async () => {
+  const other = await cluster.seed(a)
+  const { pieces } = JSON.parse(await b.run('pull', other.name, '--output=json'))
+  assert.deepEqual([pieces.at(-1).source, b.holds(other)], ['peer', false])
+})
+
+it('support-bundle writes the status, the configuration and the log into one archive', async () => {
+  const [file, log] = [join(cluster.dir, 'bundle.tar.gz'), b.at('log')]
+  await writeFile(
+    log,
+    b.log.lines.map((line) => `${JSON.stringify(line)}\n`),
+  )
+  await b.run('support-bundle', `--log=${log}`, `--output=${file}`)
+  const files = await unpackBundle(file)
+  for (const part of ['status.json', 'peers.json', 'transfers.json', 'check.txt', 'config.yaml', 'log.txt'])
+    assert.ok((files.get(part)?.length ?? 0) > 50, part)
+})
