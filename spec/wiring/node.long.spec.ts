@@ -265,11 +265,11 @@ reloads('auditInterval', 'repeats the scan of the store', {
     ['1s', true],
   ],
   async observe() {
-    // The new peer network begins with a listing, so only later ones count.
+    // The new peer network begins with a listing, and other services may send a single one.
     await elapse(1200, 'more than the short interval')
     const listings = mock.method(a.containerd.store.in('k8s.io').contents, 'values').mock
-    return elapse(1200, 'the same')
-      .then(() => listings.callCount() > 0)
+    return elapse(3200, 'three such intervals')
+      .then(() => listings.callCount() >= 3)
       .finally(() => listings.restore())
   },
   waits: true,
