@@ -24,7 +24,7 @@ export interface InvalidHosts {
 }
 
 /** The key of a generated file's TLS material, which containerd ignores. It comes first, beyond the reach of an edit of a range of lines. */
-export const tlsKey = 'starling_tls'
+export const tlsKey = 'starling-tls'
 /** The last table of such a file, which containerd ignores too. It keeps appended lines out of the mirror's entry. */
 export const endTable = 'starling'
 

@@ -74,8 +74,8 @@ describe("the operator's text in a generated file", () => {
     fc.assert(
       fc.property(text, (original) => {
         const file = render(original)
-        const { starling, starling_tls, ...parsed } = parseToml(file) ?? {}
-        assert.deepEqual([parsed, starling, starling_tls], [content, {}, tls])
+        const { starling, 'starling-tls': material, ...parsed } = parseToml(file) ?? {}
+        assert.deepEqual([parsed, starling, material], [content, {}, tls])
         assert.deepEqual(Object.keys(Object(parsed.host)), Object.keys(content.host))
         assert.deepEqual(operatorText(file, registry), { text: original, hasLostEdit: false })
       }),
