@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import type { ExplainView } from '../../lib/base/core/activity-view.ts'
+import type { ExplainView, TransfersView } from '../../lib/base/core/activity-view.ts'
+import type { Digest } from '../../lib/base/core/digest.ts'
 import type { DrainView, ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -228,7 +229,13 @@ describe('the images that a cluster holds, with pulls through CRI', { skip: skip
     const resolve = () => lab.node(1).starling.fetch(`/v2/vanishing/manifests/stable?ns=${registry}`)
     assert.equal((await resolve()).status, 200)
     await lab.node(0).starling.kill()
-    assert.equal(await pull(1, name).catch(() => pull(1, name)), current.config.digest)
+    // Workers report their requests in batches, long before the kubelet would retry.
+    const isReported = async () => {
+      const { recent } = await lab.node(1).starling.ops<TransfersView>('transfers')
+      return recent.some(({ state, target }) => state !== 'done' && old.blobs.has(target as Digest))
+    }
+    const retry = () => eventually(isReported, waits).then(() => pull(1, name))
+    assert.equal(await pull(1, name).catch(retry), current.config.digest)
   })
 
   it('drain-check names the images that only a dead node holds', async () => {
