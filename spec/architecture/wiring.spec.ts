@@ -13,11 +13,6 @@ import { findSpecs, tierOf } from '../support/test-run/spec-names.ts'
 
 const words = (text: string) => text.trim().split(/\s+/)
 
-/** The settings without such a test. Remove one when it gets its test, and add none. */
-const untestedSettings = words(`
-  flightPatience registry.stallTimeout transfer.stallTimeout transfer.quarantine transfer.readAhead
-  transfer.stripeThreshold transfer.stripeWidth  keepUsed.evictionPercent
-  supervisor.advertise supervisor.keepNames`)
 const ignoredSetting = 'transfer.relay'
 
 /** They change neither a node nor a cluster. Some write a file that the user names. */
@@ -99,11 +94,7 @@ function assertCovered(all: readonly string[], tested: Iterable<string>, excused
 }
 
 it('every setting has a quick test that turns it on and off', () => {
-  assertCovered(
-    settingsOf(configJsonSchema as Section),
-    [...reloaded, ...restarted],
-    [...untestedSettings, ignoredSetting],
-  )
+  assertCovered(settingsOf(configJsonSchema as Section), [...reloaded, ...restarted], [ignoredSetting])
 })
 
 it('every key that reloads is changed on a running node', () => {
@@ -112,7 +103,7 @@ it('every key that reloads is changed on a running node', () => {
     fields.filter((field) => !fieldsWithoutKey.includes(field)).map((field) => keyOfField[field] ?? field),
   )
   const sectionsOf = (names: Iterable<string>) => new Set(Array.from(names, (name) => name.split('.')[0]))
-  assert.deepEqual([...keys.difference(sectionsOf([...reloaded, ...untestedSettings]))], [])
+  assert.deepEqual([...keys.difference(sectionsOf(reloaded))], [])
   // These sections have keys of both kinds.
   assert.deepEqual([...keys.intersection(sectionsOf(restarted))].sort(), ['supervisor', 'trust'])
 })

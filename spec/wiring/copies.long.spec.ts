@@ -1,9 +1,19 @@
 // The copies that let an image start without its registry.
 
+import fs from 'node:fs/promises'
+import { syncBuiltinESMExports } from 'node:module'
+import { mock } from 'node:test'
 import { keptNamespace } from '../../lib/base/core/kept-image.ts'
+import { eventually } from '../support/eventually.ts'
 import { createCluster } from './harness/cluster.ts'
 import { reloadsOn } from './harness/features.ts'
+import { waits } from './harness/node.ts'
 import type { PushedImage } from './harness/registry.ts'
+
+// Every disk is 70 % full.
+const { statfs } = fs
+mock.method(fs, 'statfs', async (path: string) => ({ ...(await statfs(path)), blocks: 1e7, bavail: 3e6 }))
+syncBuiltinESMExports()
 
 const cluster = await createCluster()
 // A role in a flight would delay the copies.
@@ -23,11 +33,9 @@ async function runNewImage(): Promise<void> {
 
 const keepStatus = () => a.view.status().keep
 const keepers = () => [a, b].filter((node) => node.holds(image, keptNamespace)).map(({ name }) => name)
+const isOfImage = ({ reference }: { reference: string }) => reference.includes(`/${image.repository}:`)
 /** The status lists the image once no node takes its missing copy. */
-const placement = () => ({
-  keepers: keepers(),
-  isShort: keepStatus()?.missing?.some(({ reference }) => reference.includes(`/${image.repository}:`)),
-})
+const placement = () => ({ keepers: keepers(), isShort: keepStatus()?.missing?.some(isOfImage) })
 const onlyHere = { keepers: ['a'], isShort: true }
 const onBoth = { keepers: ['a', 'b'], isShort: false }
 const keeping = { 'keepUsed.enabled': true, 'keepUsed.crossZones': true }
@@ -119,3 +127,19 @@ reloads('keep', 'keeps an image that no pod runs', {
 })
 
 reloads('keepBudget', 'limits the space of those copies', { ...setsBudget, with: { keep: rule } })
+
+reloads('keepUsed.evictionPercent', 'keeps a copy off a disk that is close to it', {
+  with: keeping,
+  // A new copy could take the place of an earlier one, even on a full disk.
+  prepare: () => eventually(() => b.containerd.store.in(keptNamespace).images.size === 0, waits),
+  cases: [
+    [72, false],
+    [80, true],
+  ],
+  async observe() {
+    await runNewImage()
+    const lacksSpace = () => keepStatus()?.missing?.find(isOfImage)?.reason === 'no-space'
+    await eventually(() => b.holds(image, keptNamespace) || lacksSpace(), waits)
+    return b.holds(image, keptNamespace)
+  },
+})

@@ -1,8 +1,10 @@
 // Images that come from archives, and the commands that the installer runs in pods.
 
 import assert from 'node:assert/strict'
-import { copyFile, mkdir, rename } from 'node:fs/promises'
+import { copyFile, mkdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { it } from 'node:test'
+import { type Digest, digestHex } from '../../lib/base/core/digest.ts'
 import { fakeKubectl } from '../support/fake-kubectl.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildIndex, hostPlatform, type TestImage } from '../support/oci-image.ts'
@@ -42,6 +44,65 @@ changes('starling import', 'pins an image, and shares it', async () => {
   await a.run('import', file)
   await cluster.announced(a, image)
   assert.deepEqual([a.hasPinned(image), await b.pull(image)], [true, 'peers'])
+})
+
+/** An archive of an index, whose builds are for this machine and for s390x. */
+async function indexArchive() {
+  const parts = await Array.fromAsync(
+    [hostPlatform(), { os: 'linux', architecture: 's390x' }],
+    async (platform) => ({
+      platform,
+      image: await registry.push(undefined, { platform }),
+    }),
+  )
+  const [name, index] = [`${registry.host}/platforms:${archives}`, await buildIndex(parts)]
+  return { name, index, builds: parts.map(({ image }) => image), file: await archiveOf(name, index) }
+}
+
+it('starling import --platform skips the other platforms', async () => {
+  const { file, builds } = await indexArchive()
+  const heldAfter = async (...flags: string[]) => {
+    await a.run('import', file, ...flags)
+    a.containerd.store.collect()
+    return builds.map((build) => a.holds(build))
+  }
+  assert.deepEqual(await heldAfter('--platform=linux/s390x'), [false, true])
+  assert.deepEqual(await heldAfter(), [true, true])
+})
+
+it('starling import --name names an unnamed image', async () => {
+  const image = await registry.push()
+  const file = await archiveOf('', image)
+  const digestOfName = () => a.containerd.store.in('k8s.io').images.get(image.name)?.target?.digest
+  await a.cli('import', file)
+  assert.equal(digestOfName(), undefined)
+  await a.run('import', file, `--name=${image.name}`)
+  assert.equal(digestOfName(), image.root.digest)
+})
+
+/** Runs `starling export` on node b. Returns whether the archive has each of the blobs. */
+async function exported(blobs: readonly Digest[], ...args: readonly string[]): Promise<boolean[]> {
+  const file = join(cluster.dir, `${++archives}.tar`)
+  await b.run('export', `--output=${file}`, ...args)
+  const archive = await readFile(file)
+  return blobs.map((digest) => archive.includes(`blobs/sha256/${digestHex(digest)}`))
+}
+
+it('starling export --platform selects the build, and --without-index omits the index', async () => {
+  const { name, file, index, builds } = await indexArchive()
+  await a.run('import', file)
+  const blobs = [index.root.digest, ...builds.map(({ layer }) => layer)]
+  await becomes(() => [name, ...blobs].every((query) => b.view.where(query).holders.length > 0), true)
+  assert.deepEqual(await exported(blobs, name), [true, true, false])
+  assert.deepEqual(await exported(blobs, name, '--platform=linux/s390x'), [true, false, true])
+  assert.deepEqual(await exported(blobs, name, '--without-index'), [false, true, false])
+})
+
+it('starling export --filename reads the images, and fails for a missing one, except with --skip-missing', async () => {
+  const [image, list] = [await cluster.seed(a), b.at('images.txt')]
+  await writeFile(list, `${image.name}\n${registry.host}/missing:1\n`)
+  assert.equal((await b.cli('export', `--filename=${list}`, `--output=${b.at('failed.tar')}`)).code, 1)
+  assert.deepEqual(await exported([image.layer], `--filename=${list}`, '--skip-missing'), [true])
 })
 
 changes('starling remove', 'deletes an image from its node and from the catalog', async () => {

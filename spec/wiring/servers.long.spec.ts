@@ -4,7 +4,9 @@ import assert from 'node:assert/strict'
 import { X509Certificate } from 'node:crypto'
 import { readFile, writeFile } from 'node:fs/promises'
 import { describe, it } from 'node:test'
+import { checkServerIdentity } from 'node:tls'
 import { keptNamespace } from '../../lib/base/core/kept-image.ts'
+import { systemClock } from '../../lib/base/system/clock.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes, changes, reloadsOn, restartsOn, startsWith } from './harness/features.ts'
 import { ports, type Settings, type TestNode } from './harness/node.ts'
@@ -60,6 +62,17 @@ describe('a server on its own', () => {
     observe: async () =>
       typeof (await lone.statusOf(`https://${lone.address}:${ports.supervisor}/`, {
         servername: 'balancer.test',
+      })) === 'number',
+  })
+
+  restarts('supervisor.advertise', 'lets nodes reach it at another address', {
+    cases: [
+      [`${agent.address}:${ports.other}`, true],
+      [undefined, false],
+    ],
+    observe: async () =>
+      typeof (await lone.statusOf(`https://${lone.address}:${ports.supervisor}/`, {
+        checkServerIdentity: (_, certificate) => checkServerIdentity(agent.address, certificate),
       })) === 'number',
   })
 })
@@ -123,6 +136,20 @@ changes('starling node forget', 'lets another machine take a name', async () => 
   assert.equal(await takeName(), 'JOIN_REFUSED')
   await server.run('node', 'forget', 'old')
   assert.equal(await takeName(), 'joined')
+})
+
+reloads('supervisor.keepNames', "reserves an absent node's name", {
+  async prepare() {
+    await join({}, 'absent')
+    // Two minutes pass. The clock is monotonic, so it stays ahead.
+    const { monotonicMs } = systemClock
+    Object.assign(systemClock, { monotonicMs: () => monotonicMs() + 120_000 })
+  },
+  cases: [
+    ['1h', 'JOIN_REFUSED'],
+    ['1m', 'joined'],
+  ],
+  observe: () => outcomeOf(join({ 'node.name': 'absent' })),
 })
 
 async function rotates(command: string, file: string): Promise<void> {

@@ -205,18 +205,38 @@ reloads('transfer.verify', 'keeps a corrupt blob from a pull, and withdraws it',
   },
 })
 
-changes('starling peers release', 'ends the quarantine of a holder that has sent corrupt data', async (t) => {
-  t.after(() => cluster.reload({}))
+const quarantined = () => b.view.status().quarantine?.peers.map(({ name }) => name)
+
+/** Node a sends corrupt data until node b quarantines it. */
+async function provokeQuarantine(): Promise<void> {
   await a.reload({ 'transfer.verify': 'off' })
-  const quarantined = () => b.view.status().quarantine?.peers.map(({ name }) => name)
   await becomes(async () => {
     // A retry of the failed pull identifies the holder.
     const image = await seedCorrupt()
     if ((await b.pull(image)) === 'failed') await b.pull(image)
     return quarantined()
   }, ['a'])
+}
+
+changes('starling peers release', 'ends the quarantine of a holder that has sent corrupt data', async (t) => {
+  t.after(() => cluster.reload({}))
+  await provokeQuarantine()
   assert.equal(await b.pull(await cluster.seed(a)), 'registry')
   await b.run('peers', 'release', 'a')
   assert.deepEqual(quarantined(), [])
   await becomes(async () => b.pull(await cluster.seed(a)), 'peers')
+})
+
+reloads('transfer.quarantine', 'sets the minutes of a first quarantine', {
+  cases: [
+    ['10m', 10],
+    ['30m', 30],
+  ],
+  async observe() {
+    await provokeQuarantine()
+    const { since = '', until = '', times = 0 } = b.view.status().quarantine?.peers[0] ?? {}
+    await b.run('peers', 'release', 'a')
+    // Each repetition doubles the length.
+    return (Date.parse(until) - Date.parse(since)) / 60_000 / 2 ** (times - 1)
+  },
 })

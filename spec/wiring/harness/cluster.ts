@@ -7,6 +7,7 @@ import { loopbackNetwork } from '../../support/cluster/network.ts'
 import { eventually } from '../../support/eventually.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { startApiServer } from './api-server.ts'
+import { startLink } from './link.ts'
 import { type NodePlace, ports, type Settings, TestNode, waits } from './node.ts'
 import { credentials, type PushedImage, startRegistry } from './registry.ts'
 
@@ -36,10 +37,17 @@ export async function createCluster() {
   }
 
   /** Adds a machine with the files of `starling trust init`. It joins through the first one. */
-  async function add(name: string, settings: Settings = {}): Promise<TestNode> {
+  async function add(
+    name: string,
+    settings: Settings = {},
+    otherAddresses: string[] = [],
+  ): Promise<TestNode> {
     const bootstrap = nodes.slice(0, 1).map(({ address }) => `${address}:${ports.p2p}`)
     const node = await addMachine(name, { 'trust.dir': join(dir, 'trust', name), bootstrap, ...settings })
-    await initTrust({ dir: join(dir, 'trust'), nodes: [{ name, addresses: [node.address] }] })
+    await initTrust({
+      dir: join(dir, 'trust'),
+      nodes: [{ name, addresses: [node.address, ...otherAddresses] }],
+    })
     return node
   }
 
@@ -78,6 +86,17 @@ export async function createCluster() {
       await node.start()
       await settle()
       return node
+    },
+    /** Starts a node whose peers reach its mirror through a link that the test controls. */
+    async startBehindLink(name: string) {
+      const listenAddress = network.addressOf(100 + nodes.length)
+      const node = await add(name, { 'registry.listen': `${listenAddress}:${ports.registry}` }, [
+        listenAddress,
+      ])
+      const link = lifetime.use(await startLink(node.address, listenAddress))
+      await node.start()
+      await settle()
+      return { node, link }
     },
     /** Applies changes to the first settings of each running node. Earlier changes end. */
     async reload(changes: Settings): Promise<void> {
