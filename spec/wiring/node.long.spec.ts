@@ -268,7 +268,8 @@ reloads('auditInterval', 'repeats the scan of the store', {
     // The new peer network begins with a listing, and other services may send a single one.
     await elapse(1200, 'more than the short interval')
     const listings = mock.method(a.containerd.store.in('k8s.io').contents, 'values').mock
-    return elapse(3200, 'three such intervals')
+    // Scans are at least 2 s apart, so only every third tick is certain to start one.
+    return elapse(9200, 'three such scans')
       .then(() => listings.callCount() >= 3)
       .finally(() => listings.restore())
   },
