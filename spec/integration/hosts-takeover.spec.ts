@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { lstat, mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { lstat, mkdir, readdir, readFile, readlink, rm, symlink, writeFile } from 'node:fs/promises'
 import { createServer, type Server } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
@@ -139,7 +139,10 @@ describe('pulls that worked before configure still work, and cleanup restores th
     return Promise.all(
       (await readdir(certsDir, { recursive: true })).sort().map(async (path) => {
         const stats = await lstat(join(certsDir, path))
-        return `${path} ${stats.mode} ${stats.ino} ${stats.isFile() ? await readFile(join(certsDir, path), 'utf8') : ''}`
+        const link = stats.isSymbolicLink() ? await readlink(join(certsDir, path)) : ''
+        // A linked directory's link is replaced twice, so its inode returns only if the file system happens to reuse it.
+        const inode = link !== '' && dirname(path) === '.' ? '' : stats.ino
+        return `${path} ${stats.mode} ${inode} ${stats.isFile() ? await readFile(join(certsDir, path), 'utf8') : link}`
       }),
     )
   }
