@@ -37,6 +37,7 @@ function launch(t: TestContext, node: TestNode, args: readonly string[], variabl
   )
   t.after(() => endBy(child, 'SIGKILL'))
   let log = ''
+  t.after(() => t.passed || console.error(`exit code ${child.exitCode}, log:\n${log}`))
   child.stderr?.on('data', (text) => {
     log += text
   })
