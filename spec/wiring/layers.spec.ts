@@ -166,6 +166,8 @@ it('starling spread fails for an unavailable image, and without the keys', async
   assert.match(missing.output, /^b +east +failed +1 of 2 /m)
   const unsigned = await a.cli('spread', `${registry.host}/missing:1`)
   assert.deepEqual([unsigned.code, unsigned.output.includes('--authority DIR')], [2, true])
+  const mistyped = await a.cli('spread', `${registry.host}/missing:1`, `--authority=${a.at('typo')}`)
+  assert.deepEqual([mistyped.code, mistyped.output.includes(a.at('typo'))], [1, true])
 })
 
 reloads('spread', 'lets a node accept such an order', {

@@ -82,6 +82,10 @@ const userErrorCodes = [
   'USAGE',
   'DISK_FULL',
   'ROTATION_REFUSED',
+  'TRUST_FILE_INVALID',
+  'TRUST_FILE_UNSAFE',
+  'CERTIFICATE_EXPIRED',
+  'CERTIFICATE_MISMATCH',
 ] as const
 
 /** Creates a client that opens a new Unix socket connection for each call. */

@@ -113,6 +113,8 @@ export function createRoutes(options: RoutesOptions): FastifyInstance {
       return reply.code(given).send(errorBody('USAGE', 'the request is malformed'))
     }
     log.error({ error, path: request.url.slice(0, 200) }, 'a request to the ops API failed')
+    if (error instanceof StarlingError && error.code !== 'INTERNAL')
+      return reply.code(500).send(errorBody(error.code, error.format()))
     return reply.code(500).send(errorBody('INTERNAL', "internal error; see the node's log for details"))
   })
 

@@ -131,6 +131,15 @@ describe('the ops API', () => {
     assert(log.lines.some((line) => line.includes('a request to the ops API failed')))
   })
 
+  it('returns the code and the cause of an error that the user can fix', async () => {
+    const fail = () => {
+      throw new StarlingError('DISK_FULL', 'cannot write /data/orders')
+    }
+    await start({ status: fail })
+    const { status, body } = await get('/api/v1/status')
+    assert.deepEqual([status, errorIn(body).code, body.includes('/data/orders')], [500, 'DISK_FULL', true])
+  })
+
   it('survives input that is not HTTP', async () => {
     await start()
     const raw = connect({ path: socket })
