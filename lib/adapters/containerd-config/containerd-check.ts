@@ -13,11 +13,10 @@ import {
   k0sFile,
   readTemplates,
 } from './containerd-files.ts'
-import { type ContainerdFacts, containerdLines } from './containerd-results.ts'
+import { type ContainerdFacts, containerdLines, invisibleConfigPath } from './containerd-results.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { askCriSettings } from './cri-status.ts'
 import { findIgzip } from './decoder-advice.ts'
-import { isInSnapRevision, snapRevisionAdvice } from './microk8s.ts'
 import { askContainerd, type RunningContainerd } from './running-containerd.ts'
 
 export interface ContainerdPlace {
@@ -86,10 +85,7 @@ async function linesWithoutFile(
   if (facts.certsDir === undefined) return []
   const dropIns = await readK0sDropIns(socket)
   if (!criSettings(dropIns, version).isDefault) return containerdLines({ ...known, files: dropIns })
-  const detail = isInSnapRevision(facts.certsDir)
-    ? snapRevisionAdvice(facts.certsDir)
-    : `containerd ${version.join('.')} does not report config_path, and its config.toml is not visible in this pod; check on the host that it is ${facts.certsDir}`
-  return [{ what: 'config_path of CRI', ...warning('CONFIG_PATH_UNCERTAIN', detail) }]
+  return [{ what: 'config_path of CRI', ...invisibleConfigPath(facts.certsDir, version) }]
 }
 
 /** Whether the running containerd is known to keep layers after unpacking. Files count only if it has loaded them. Never rejects. */
