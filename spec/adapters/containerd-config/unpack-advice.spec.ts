@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { parse } from 'smol-toml'
+import { criSettings } from '../../../lib/adapters/containerd-config/cri-settings.ts'
 import { unpackLines } from '../../../lib/adapters/containerd-config/unpack-advice.ts'
 import { codeBlocks } from '../../support/manual.ts'
 
@@ -54,4 +55,30 @@ it("the manual's lines enable parallel unpacking, also where CRI pulled locally"
   )
   // Only a containerd that unpacks in parallel gets this warning.
   assert.equal(unpackLines(files, [2, 3], 0)[0]?.code, 'UNPACKING_UNSAFE')
+})
+
+it("the manual's lines for EKS and kind enable it, and leave one directory in config_path", () => {
+  const [common = '', eks = '', kind = ''] = codeBlocks(
+    'docs/guides/faster-starts.md',
+    'toml',
+    'Parallel unpacking',
+  )
+  const kindSettings = `version = 2
+[plugins."io.containerd.grpc.v1.cri".containerd]
+discard_unpacked_layers = true
+runtimes = {}`
+  const eksSettings = `version = 3
+${images('discard_unpacked_layers = true')}
+registry = {config_path = "/etc/containerd/certs.d:/etc/docker/certs.d"}`
+  for (const texts of [
+    [eksSettings, `version = 3\n${common}${eks}`],
+    [kindSettings, `version = 2\n${kind}`],
+  ]) {
+    // Both platforms merge the lines into their file, as containerd 2.2 merges an import.
+    const files = texts.map((text) => ({ path: 'config.toml', content: parse(text) }))
+    assert.deepEqual(
+      [unpackLines(files, [2, 2], 0)[0]?.code, criSettings(files, [2, 2]).configPath],
+      ['UNPACKING_UNSAFE', '/etc/containerd/certs.d'],
+    )
+  }
 })
