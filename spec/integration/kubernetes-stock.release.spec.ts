@@ -119,6 +119,14 @@ describe('nodes with the containerd settings of a platform', {
     test.diagnostic(output)
     assert.doesNotMatch(output, /WARNING/)
     await sharePrivateImage(cluster, shell)
+    test.diagnostic(await shell('kubectl starling repair --yes'))
+
+    const chart = 'deploy/helm/starling'
+    const withWrongPreset = await shell(
+      `helm upgrade starling ${chart} -n starling --reuse-values --values ${chart}/presets/talos.yaml
+      kubectl starling status --wait 10m`,
+    )
+    assert.match(withWrongPreset, /CONFIG_PATH_UNCERTAIN/)
   })
 
   it('need only config_path on kind before containerd 2.2', { skip: hasDefaultPath }, async () => {
