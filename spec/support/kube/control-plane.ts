@@ -170,18 +170,28 @@ export async function startControlPlane(
       if (code !== 0) throw new Error(`${program} ${args.join(' ')} ended with ${code}\n${stderr}${stdout}`)
       return stdout
     }
+  async function read(path: string): Promise<string> {
+    const tls = { ca: await readFile(join(dir, 'certs', 'apiserver.crt'), 'utf8') }
+    const { status, body } = await fetchRegistry(new URL(`https://${address}:6443/${path}`), tls, {
+      headers: { authorization: `Bearer ${token}` },
+    })
+    if (status !== 200) throw new Error(`GET ${path} returned ${status}: ${body}`)
+    return String(body)
+  }
+  /** Ends all components if `name` never makes the path readable, and throws with the end of its log. */
+  async function waitFor(name: keyof KubePrograms, path: string): Promise<void> {
+    try {
+      await eventually(() => read(path), { timeoutMs: 120_000, intervalMs: 200, what: path })
+    } catch (cause) {
+      await undo.disposeAsync()
+      const log = await readFile(join(dir, `${name}.log`), 'utf8')
+      throw new Error(`${name} has not started:\n${log.slice(-2000)}`, { cause })
+    }
+  }
   const controlPlane: ControlPlane = {
     kubeconfig: config,
     ca,
-    async get(path) {
-      const tls = { ca: await readFile(join(dir, 'certs', 'apiserver.crt'), 'utf8') }
-      const url = new URL(`https://${address}:6443/api/v1/${path}`)
-      const { status, body } = await fetchRegistry(url, tls, {
-        headers: { authorization: `Bearer ${token}` },
-      })
-      if (status !== 200) throw new Error(`GET ${path} returned ${status}: ${body}`)
-      return JSON.parse(String(body))
-    },
+    get: async (path) => JSON.parse(await read(`api/v1/${path}`)),
     run,
     kubectl: orFail('kubectl'),
     startKubectl(...args) {
@@ -204,15 +214,11 @@ export async function startControlPlane(
   const gates =
     hosts === undefined ? [] : ['--feature-gates=SizeBasedListCostEstimate=false,ImageVolume=true']
   start('kube-apiserver', ...apiServerFlags(dir, address), ...gates)
-  try {
-    // Helm needs this namespace, which the API server creates shortly after it starts.
-    const isReady = () => controlPlane.get('namespaces/kube-system')
-    await eventually(isReady, { timeoutMs: 120_000, intervalMs: 200, what: 'the API server responds' })
-  } catch (error) {
-    await undo.disposeAsync()
-    throw error
-  }
+  // Helm needs this namespace, which the API server creates shortly after it starts.
+  await waitFor('kube-apiserver', 'api/v1/namespaces/kube-system')
   if (hosts === undefined) return controlPlane
+  // The controller manager exits if this takes more than 10 s.
+  await waitFor('kube-apiserver', 'healthz')
   await writeFile(join(dir, 'Corefile'), corefile(address, config, hosts))
   const common = [`--kubeconfig=${config}`, '--leader-elect=false', `--bind-address=${address}`]
   const keys = [
@@ -224,5 +230,6 @@ export async function startControlPlane(
   start('kube-controller-manager', ...common, ...keys)
   start('kube-scheduler', ...common)
   start('coredns', '-conf', join(dir, 'Corefile'))
+  await waitFor('kube-controller-manager', 'api/v1/namespaces/default/serviceaccounts/default')
   return controlPlane
 }
