@@ -86,8 +86,10 @@ for (const release of skipLab === false ? await testedReleases() : []) {
       const name = await pushNew()
       const failures: string[] = []
       let [count, isDone] = [0, false]
+      const fail = (error: unknown) =>
+        failures.push(`with the ${starling().bin === starlingBin ? 'current' : 'released'} version: ${error}`)
       const loop = async () => {
-        for (; !isDone; count++) await pull(lab.node(0), name).catch((error) => failures.push(String(error)))
+        for (; !isDone; count++) await pull(lab.node(0), name).catch(fail)
       }
       const loops = Promise.all([loop(), loop()])
       await act().finally(() => {
