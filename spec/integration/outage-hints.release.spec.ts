@@ -62,6 +62,12 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
   })
 
   it('four silent registries cost the cluster one wait, and a working one a request from each node', async (t) => {
+    // The previous test has used up the hints on which a node acts without a delay.
+    for (const { starling } of lab.nodes.slice(1)) {
+      await starling.stop()
+      await starling.start()
+    }
+    await lab.cluster.waitWhole()
     const working = await setUp(t, 'public')
     const sites = await Promise.all(
       (['public', 'private', 'public', 'private'] as const).map((kind) => setUp(t, kind)),
