@@ -199,6 +199,26 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
     assert.equal((await figures())[0], 0)
   })
 
+  // A concurrent test's recovery would start another probe, and so postpone the first idle one.
+  it('the probes of a registry behind a working cache end', async (t) => {
+    const { registry, cache, host, expectPull } = await setUp(t, 'public', { hasCache: true })
+    // A pull waits for a slow cache only if Starling has reached it before.
+    await expectPull('new build', { withinSeconds: 4 })
+    let probes = 0
+    host.intercept = (request) => {
+      if (!isStarling(request)) probes += 1
+      return hangs()
+    }
+    cache.intercept = async (request) =>
+      isStarling(request) && !request.headers.authorization ? slow() : undefined
+    await expectPull('new build', { withinSeconds: 16 })
+    cache.intercept = undefined
+    await elapse(100_000, 'the first idle probe')
+    const before = probes
+    await elapse(65_000, 'the time of another one')
+    assert.deepEqual([before > 0, probes, (await healthOf(registry))?.state], [true, before, 'up'])
+  })
+
   describe('concurrently', { concurrency: true }, () => {
     for (const kind of ['public', 'private'] as const) {
       it(`a cache that hangs only for registries that it knows delays one pull of a ${kind} image`, async (t) => {
@@ -235,24 +255,5 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
         assert.ok(!(await reports(node, 'REGISTRY_UNREACHABLE', registry)))
       })
     }
-
-    it('the probes of a registry behind a working cache end', async (t) => {
-      const { registry, cache, host, expectPull } = await setUp(t, 'public', { hasCache: true })
-      // A pull waits for a slow cache only if Starling has reached it before.
-      await expectPull('new build', { withinSeconds: 4 })
-      let probes = 0
-      host.intercept = (request) => {
-        if (!isStarling(request)) probes += 1
-        return hangs()
-      }
-      cache.intercept = async (request) =>
-        isStarling(request) && !request.headers.authorization ? slow() : undefined
-      await expectPull('new build', { withinSeconds: 16 })
-      cache.intercept = undefined
-      await elapse(100_000, 'the first idle probe')
-      const before = probes
-      await elapse(65_000, 'the time of another one')
-      assert.deepEqual([before > 0, probes, (await healthOf(registry))?.state], [true, before, 'up'])
-    })
   })
 })
