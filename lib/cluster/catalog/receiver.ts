@@ -84,8 +84,10 @@ export class CatalogReceiver {
   #apply(mirrored: MirroredRegistry, origin: PeerId, delta: Delta, from: PeerId): MessageOutcome {
     const entry = this.#context.entryOf(mirrored, origin)
     if (entry === undefined) return 'unknown-origin'
+    const isFirst = entry.checkpoint === undefined
     const outcome = applyDelta(mirrored.state, entry, delta.checkpoint, delta.change)
-    if (outcome === 'applied') this.#context.changed(mirrored)
+    // An empty first inventory changes no element, but a new node waits until it has counted that origin.
+    if (outcome === 'applied' || (outcome === 'adopted' && isFirst)) this.#context.changed(mirrored)
     if (outcome === 'gap' || outcome === 'wrong-set-hash') {
       entry.heard = delta.checkpoint
       this.#syncSchedule.behind(mirrored, from)
