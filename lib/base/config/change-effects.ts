@@ -15,6 +15,7 @@ const effects: Readonly<Record<keyof NodeConfig, ChangeEffect>> = {
   role: 'next start',
   ops: 'next start',
   health: 'next start',
+  boot: 'next start',
   log: 'next start',
   metrics: 'next start',
   shutdownGraceMs: 'next start',

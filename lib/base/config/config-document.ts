@@ -14,6 +14,7 @@ export interface ConfigDocument {
     readonly stallTimeout?: string
     readonly maxConnections?: number
   }
+  readonly boot?: { readonly port?: number | undefined; readonly dir?: string }
   readonly transfer?: TransferDocument
   readonly p2p?: {
     readonly listen?: string | readonly string[]

@@ -3,6 +3,7 @@
 
 import { posix } from 'node:path'
 import { advice } from '../core/advice.ts'
+import { bootEndpoints } from '../core/boot-entry.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { StarlingError } from '../core/errors.ts'
 import { type Endpoint, formatEndpoint, isLoopback } from '../core/peer.ts'
@@ -133,6 +134,7 @@ function reportConflicts(
     ['p2p.listen', '/p2p/listen', config.p2p.listen],
     ['registry.listen', '/registry/listen', config.registry.listen],
     ['registry.plainListen', '/registry/plainListen', plainListen === undefined ? [] : [plainListen]],
+    ['boot.port', '/boot/port', bootEndpoints(config)],
     ['ops.listen', '/ops/listen', config.ops.listen === undefined ? [] : [config.ops.listen]],
     ['health.listen', '/health/listen', config.health === undefined ? [] : [config.health.listen]],
     ['supervisor.listen', '/supervisor/listen', config.supervisor?.listen ?? []],

@@ -1,3 +1,4 @@
+import { defaultBootFolder } from '../core/boot-entry.ts'
 import type { KubeletFiles, TrustFiles } from '../core/config.ts'
 import { workloadKinds } from '../core/pods.ts'
 import { keepBudgetSchema, keepSchema, keepUsedSchema } from './keep-section.ts'
@@ -99,6 +100,19 @@ export const configJsonSchema: Schema = {
       workers: integer('Number of worker threads', 2, 1, 64),
       stallTimeout: duration('Time without data before failing over to the next holder', '2s', '100ms', '5m'),
       maxConnections: integer('Maximum concurrent connections', 1024, 1, 65_535),
+    }),
+    boot: section('The boot entry, through which new nodes pull before their own Starling runs', {
+      port: {
+        type: 'integer',
+        description: 'Its port, on the addresses of registry.listen; default: disabled',
+        examples: [5005],
+        minimum: 1,
+        maximum: 65_535,
+      },
+      dir: pathOr(
+        defaultBootFolder,
+        'Directory with its serving certificate and the accepted client certificates',
+      ),
     }),
     transfer: transferSection,
     p2p: section('Membership and gossip between nodes', {

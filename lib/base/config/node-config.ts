@@ -12,7 +12,7 @@ export function toNodeConfig(
   token: string | undefined,
   role: NodeRole | undefined,
 ): NodeConfig {
-  const { registry, p2p, store, ops, health, supervisor, server } = document
+  const { registry, boot, p2p, store, ops, health, supervisor, server } = document
   const { authority, kubelet, ...trust } = document.trust
   const [plainListen] = endpoints(registry.plainListen ?? [])
   const [healthListen] = endpoints(health.listen ?? [])
@@ -31,6 +31,7 @@ export function toNodeConfig(
       stallTimeoutMs: milliseconds(registry.stallTimeout),
       maxConnections: registry.maxConnections,
     },
+    ...(boot.port !== undefined && { boot: { port: boot.port, dir: boot.dir } }),
     transfer: normaliseTransfer(document.transfer, diskLimits(document.keepUsed.evictionPercent)),
     p2p: { listen: endpoints(p2p.listen), advertise: endpoints(p2p.advertise), udp: p2p.udp },
     bootstrap: endpoints(document.bootstrap),

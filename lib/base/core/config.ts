@@ -163,6 +163,8 @@ export interface NodeConfig {
     readonly stallTimeoutMs: number
     readonly maxConnections: number
   }
+  /** The listener for new nodes, if it is enabled. It uses the hosts of `registry.listen`. */
+  readonly boot?: { readonly port: number; readonly dir: string }
   readonly p2p: {
     readonly listen: readonly Endpoint[]
     /**

@@ -417,6 +417,11 @@ export interface RequestReport {
   /** The body was truncated, so the client must resume. */
   readonly incomplete: boolean
   readonly fromPeer: boolean
+  /**
+   * A new node sent the request through its boot entry. `fromPeer` is then true, because the request belongs to no pull of this node.
+   * The new node has no Starling to count these bytes as saved, so this node does.
+   */
+  readonly boot?: true
   /** Whether the content was in the local store. Absent if there was no lookup. */
   readonly local?: boolean | undefined
   /** A lazy snapshotter mounts or reads a layer. */
