@@ -80,6 +80,8 @@ ports:
   health: 5003
   # Also serve the mirror over plain HTTP on 127.0.0.1, if containerd cannot be given a client certificate.
   plain: null
+  # The registry API for new nodes (TCP). It is open only with bootEntry.
+  boot: 5005
 
 # Let the pods list EndpointSlices, to report missing nodes and to find peers while cluster DNS fails.
 peersFromApi: true
@@ -99,6 +101,12 @@ trust:
   kubelet: {}
   # A Secret as printed by `starling trust secret`. If empty, a Job creates one, which Helm never changes or deletes.
   existingSecret: ""
+
+# Let new nodes pull from the other nodes before their own Starling runs, through a NodePort. `kubectl starling boot-config` prints
+# the settings for a node pool.
+bootEntry: false
+# The NodePort of bootEntry. If unset, Kubernetes chooses one each time it creates the Service.
+bootNodePort: null
 
 # The key of a taint that each pod removes from its own Node once it can pull from peers. Your node pools must set it.
 # The value true means startup-taint.cluster-autoscaler.kubernetes.io/starling. Requires Kubernetes 1.30 or later.

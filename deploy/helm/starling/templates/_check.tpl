@@ -21,9 +21,11 @@
 {{- fail (printf "config.%s needs Starling servers, which the chart does not run; remove it" $key) }}
 {{- end }}
 {{- end }}
-{{- $ports := values .Values.ports | compact | toStrings }}
+{{- $used := omit .Values.ports "boot" }}
+{{- if .Values.bootEntry }}{{ $_ := set $used "boot" (include "starling.bootPort" . | int) }}{{ end }}
+{{- $ports := values $used | compact | toStrings }}
 {{- if ne (len $ports) (len (uniq $ports)) }}
-{{- fail (printf "ports: each port must be different, but they are %s" (toJson .Values.ports)) }}
+{{- fail (printf "ports: each port must be different, but they are %s" (toJson $used)) }}
 {{- end }}
 {{- /* Go's regular expressions have the same limits as the node's: no look-around and no back-references. */}}
 {{- range $config.excludeReferences }}

@@ -154,6 +154,9 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- with .Values.ports.plain }}
 {{- $_ := set $own.registry "plainListen" (printf "127.0.0.1:%v" .) }}
 {{- end }}
+{{- if .Values.bootEntry }}
+{{- $_ := set $own "boot" (dict "port" (include "starling.bootPort" . | int) "dir" "/etc/starling-boot") }}
+{{- end }}
 {{- if .Values.retainLayers }}
 {{- $_ := set $own "retainLayers" true }}
 {{- end }}

@@ -167,11 +167,17 @@ spec:
             - {name: p2p-udp, containerPort: {{ .Values.ports.p2p }}, protocol: UDP}
             - {name: registry, containerPort: {{ .Values.ports.registry }}}
             - {name: health, containerPort: {{ .Values.ports.health }}}
+            {{- if .Values.bootEntry }}
+            - {name: boot, containerPort: {{ include "starling.bootPort" . }}}
+            {{- end }}
           {{- include "starling.probes" . | nindent 10 }}
           volumeMounts:
             - {name: config, mountPath: /etc/starling, readOnly: true}
             - {name: authority, mountPath: /etc/starling-authority, readOnly: true}
             - {name: imports, mountPath: /etc/starling-imports, readOnly: true}
+            {{- if .Values.bootEntry }}
+            - {name: boot, mountPath: /etc/starling-boot, readOnly: true}
+            {{- end }}
             - {name: run, mountPath: /run/starling}
             - {name: data, mountPath: {{ .Values.dataDir }}}
             # The directory is mounted because containerd recreates its socket when it restarts.
@@ -202,6 +208,7 @@ spec:
         - {name: authority, secret: {secretName: {{ include "starling.authority" . }}, defaultMode: 0400{{ if $kubeletMounts }}, items: [{key: psk, path: psk}]{{ end }}}}
         # "kubectl starling import" writes this ConfigMap. It is outside the release, so that a rollback undoes no import.
         - {name: imports, configMap: {name: starling-imports, optional: true}}
+        {{- if .Values.bootEntry }}{{ include "starling.bootVolume" . | nindent 8 }}{{ end }}
         - {name: run, emptyDir: {medium: Memory}}
         - {name: data, hostPath: {path: {{ .Values.dataDir }}, type: DirectoryOrCreate}}
         - {name: socket, hostPath: {path: {{ dir $containerd.socket }}, type: Directory}}

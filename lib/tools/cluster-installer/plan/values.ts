@@ -62,9 +62,11 @@ export function withoutRemovedKeys(values: ChartValues, before: ChartValues): Ch
 }
 
 /** The host ports that these values use, each with its key under `ports`. */
-export function hostPortsOf({ ports }: ChartValues): { key: string; port: number; protocols: string[] }[] {
-  return Object.entries(ports ?? {}).flatMap(([key, port]) =>
-    port === null ? [] : { key, port, protocols: key === 'p2p' ? ['TCP', 'UDP'] : ['TCP'] },
+export function hostPortsOf(values: ChartValues): { key: string; port: number; protocols: string[] }[] {
+  return Object.entries(values.ports ?? {}).flatMap(([key, port]) =>
+    port === null || (key === 'boot' && values.bootEntry !== true)
+      ? []
+      : { key, port, protocols: key === 'p2p' ? ['TCP', 'UDP'] : ['TCP'] },
   )
 }
 
