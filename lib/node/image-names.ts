@@ -1,3 +1,4 @@
+import { complete } from '../base/core/compose.ts'
 import type { PeerRpc } from '../base/core/messaging.ts'
 import { resolveConfig } from '../base/core/resolved-config.ts'
 import type { TagRules } from '../base/core/settings.ts'
@@ -48,6 +49,6 @@ export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
     parentsOf: async (digest) => store.manifestParents?.(digest) ?? [],
     log: log.child({ part: 'registry' }),
   })
-  const tags = createTags(options, { ...parts, machineTags, tagRules, imageAccess })
+  const tags = createTags(options, complete(parts, { machineTags, tagRules, imageAccess }))
   return { tagRules, machineTags, tagSource, imageAccess, tags }
 }

@@ -3,6 +3,7 @@ import { mirrorChange } from '../base/config/change-effects.ts'
 import type { NodeSettings } from '../base/config/settings-watcher.ts'
 import { transferOf } from '../base/config/transfer-section.ts'
 import type { MirrorSet } from '../base/core/cluster.ts'
+import { complete } from '../base/core/compose.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import { describeError } from '../base/core/errors.ts'
 import type { RegistryControl } from '../base/core/lookup.ts'
@@ -164,18 +165,19 @@ export class Mirror {
     const { parts } = this.#options
     const config = this.#running
     const before = this.#registry
-    const network = await createPeerNetwork({
-      ...parts,
-      config,
-      flightMemory: this.#flightMemory,
-      registry: {
-        setSource: (source) => {
-          this.#registry?.setSource(source)
-          this.#handOver?.look()
+    const network = await createPeerNetwork(
+      complete(parts, {
+        config,
+        flightMemory: this.#flightMemory,
+        registry: {
+          setSource: (source) => {
+            this.#registry?.setSource(source)
+            this.#handOver?.look()
+          },
+          inspect: (digest) => this.#registry?.inspect(digest),
         },
-        inspect: (digest) => this.#registry?.inspect(digest),
-      },
-    })
+      }),
+    )
     const registry = before ?? this.#createRegistry(network)
     this.#registry = registry
     try {

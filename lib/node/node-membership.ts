@@ -1,6 +1,7 @@
 import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { hashPrivate } from '../base/config/private-names.ts'
+import { complete } from '../base/core/compose.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import type { Endpoint } from '../base/core/peer.ts'
 import { resolveConfig } from '../base/core/resolved-config.ts'
@@ -29,37 +30,40 @@ export async function createNodeMembership(
   const { host, addresses, datagrams, rpc, attestations } = parts
   const set = credentials.current()
   const resolveBootstrap = createBootstrapResolver(config.bootstrap, log)
-  return createMembershipService({
-    clock,
-    rng,
-    logger: log,
-    metrics,
-    datagrams,
-    rpc,
-    connector: host,
-    attestations,
-    isSelfRevoked: options.isSelfRevoked,
-    privateKey: set.identityPrivateKey,
-    own: {
-      peerId: set.peerId,
-      name: config.node.name,
-      p2p: addresses.own,
-      registryPort: config.registry.listen[0]?.port ?? 0,
-      zone: config.node.zone,
-      role: options.role,
-      version,
-      certificateKeyHash: certificateKeyHashOf(set.serving.certPem),
-      startedMs: options.cloneGuard.startedMs,
-      createdMs: Math.min(options.cloneGuard.startedMs, await createdMsOf(config)),
-      privateHash: hashPrivate(resolveConfig(config).access),
-    },
-    onDuplicateIdentity: (record) =>
-      void checkForClone(record, { cloneGuard: options.cloneGuard, host, addresses }),
-    registries: settings.current().mirrors.names,
-    bootstrap: async () => (await addPeers(await resolveBootstrap())).filter((at) => !addresses.isOwn(at)),
-    endpointsOf: (record) => addresses.of(record),
-    snapshotPath: join(config.dataDir, 'members'),
-  })
+  return createMembershipService(
+    complete({
+      clock,
+      rng,
+      logger: log,
+      metrics,
+      datagrams,
+      rpc,
+      connector: host,
+      attestations,
+      isSelfRevoked: options.isSelfRevoked,
+      privateKey: set.identityPrivateKey,
+      own: {
+        peerId: set.peerId,
+        name: config.node.name,
+        p2p: addresses.own,
+        registryPort: config.registry.listen[0]?.port ?? 0,
+        zone: config.node.zone,
+        role: options.role,
+        version,
+        certificateKeyHash: certificateKeyHashOf(set.serving.certPem),
+        startedMs: options.cloneGuard.startedMs,
+        createdMs: Math.min(options.cloneGuard.startedMs, await createdMsOf(config)),
+        privateHash: hashPrivate(resolveConfig(config).access),
+      },
+      onDuplicateIdentity: (record) =>
+        void checkForClone(record, { cloneGuard: options.cloneGuard, host, addresses }),
+      registries: settings.current().mirrors.names,
+      bootstrap: async () => (await addPeers(await resolveBootstrap())).filter((at) => !addresses.isOwn(at)),
+      endpointsOf: (record) => addresses.of(record),
+      snapshotPath: join(config.dataDir, 'members'),
+      settings: undefined,
+    }),
+  )
 }
 
 /** The data directory outlasts a reboot, and containerd's socket precedes the installation. A machine image has neither. */

@@ -1,5 +1,6 @@
 // Connects a node with the services that issue and rotate its keys.
 
+import type { NodeConfig } from '../base/core/config.ts'
 import type { CredentialSet } from '../base/core/credentials.ts'
 import { isReachable } from '../base/core/peer.ts'
 import type { OwnCertificatesOptions } from '../cluster/supervisor/own-certificates.ts'
@@ -18,6 +19,14 @@ export async function keepIssuedFiles(options: OwnCertificatesOptions & { readon
     trustKubelet,
     options,
   )
+}
+
+/**
+ * A node with `trust.kubelet` accepts only kubelets' certificates. A reload that removes that key leaves the Kubernetes
+ * CAs in place, so the restriction depends on the configuration at the node's start.
+ */
+export function restrictedBy(atStart: NodeConfig, set: CredentialSet): CredentialSet {
+  return atStart.trustKubelet === undefined ? set : { ...set, kubeletsOnly: true }
 }
 
 /** Lists the members and their presence, for key rotation. */

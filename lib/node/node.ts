@@ -1,6 +1,7 @@
 // The composition root. Its stages create and connect a node's services, which stop in the reverse order of their start.
 
 import { readConfig } from '../base/config/config-files.ts'
+import { complete, merge } from '../base/core/compose.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import { StarlingError } from '../base/core/errors.ts'
 import type { NodeView } from '../base/core/ops-view.ts'
@@ -34,7 +35,12 @@ export async function startNode(
   log: Logger,
   options: StartOptions = {},
 ): Promise<RunningNode> {
-  const { configFile, role = config.role ?? 'agent', signal = new AbortController().signal } = options
+  const {
+    configFile,
+    role = config.role ?? 'agent',
+    signal = new AbortController().signal,
+    ...others
+  } = options
   const startedMs = systemClock.wallMs()
   const running = new ServiceStack(log)
   let isStarting = true
@@ -44,15 +50,15 @@ export async function startNode(
   try {
     await claimDataDir(config, log, running)
     await withdrawIfBroken(config, log)
-    const context = createNodeContext(config, log, { ...options, role, signal }, running)
+    const context = createNodeContext(config, log, merge(others, { configFile, role, signal }), running)
     const identity = await obtainIdentity(context)
     const settings = await loadSettings(context, identity, savedConfig)
     const imports = createImportSources(context, settings)
-    const monitors = createMonitors(context, { ...identity, ...settings, ...imports })
-    const copiers = createCopiers(context, { ...identity, ...settings, ...imports, ...monitors })
-    const parts = { ...identity, ...settings, ...imports, ...monitors, ...copiers }
+    const monitors = createMonitors(context, merge(identity, settings, imports))
+    const copiers = createCopiers(context, merge(identity, settings, imports, monitors))
+    const parts = merge(identity, settings, imports, monitors, copiers)
     const mirror = createMirror(context, parts)
-    const view = createView(context, { ...parts, mirror }, { startedMs, isStarting: () => isStarting })
+    const view = createView(context, complete(parts, { mirror }), { startedMs, isStarting: () => isStarting })
 
     await startOps(context, parts, view)
     logIfIdle(log, config, parts)
@@ -83,7 +89,7 @@ async function startOps(context: NodeContext, parts: NodeParts, view: NodeView):
   const { config, log } = context.common
   await context.running.start(parts.clusterImports, parts.activity, createOps(context, parts, view))
   if (config.health !== undefined)
-    await context.running.start(createProbeServer({ view, ...config.health, log }))
+    await context.running.start(createProbeServer(complete(config.health, { view, log })))
 }
 
 function logIfIdle(log: Logger, { registries }: NodeConfig, { settings, agent }: NodeParts): void {

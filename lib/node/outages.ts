@@ -3,6 +3,7 @@
 import { manifestUrl } from '../adapters/upstream/manifest-request.ts'
 import { advice } from '../base/core/advice.ts'
 import type { CatalogService } from '../base/core/cluster.ts'
+import { complete } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
 import { StarlingError } from '../base/core/errors.ts'
 import { isObject } from '../base/core/is-object.ts'
@@ -44,13 +45,15 @@ export function createOutages(
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
-  const declarations = new DeclaredOutages({
-    catalog,
-    clock,
-    isEnabled: () => isEnabled(settings()),
-    whileDeclared: (isNew) => hints.declared(isNew),
-    file: declarationsFile(config.dataDir, log),
-  })
+  const declarations = new DeclaredOutages(
+    complete({
+      catalog,
+      clock,
+      isEnabled: () => isEnabled(settings()),
+      whileDeclared: (isNew) => hints.declared(isNew),
+      file: declarationsFile(config.dataDir, log),
+    }),
+  )
   const records: UseRecords = {
     hasRun: userRecords(catalog, settings, clock),
     buildsIn: ({ registry, repository }) =>
@@ -95,7 +98,7 @@ export function createOutages(
     isDeclared: (registry) => declarations.has(registry),
     newestOf: (name, digests) =>
       builds.chooseAmong(
-        { tag: name.reference, ...name },
+        { registry: name.registry, repository: name.repository, tag: name.reference },
         digests,
         (digest) => (records.taggedMs(name, digest) ?? 0) / 1000,
       ),
@@ -108,7 +111,7 @@ export function createOutages(
 }
 
 /** The action `outage-declare` of the ops API. It takes `{ registry, forMs }` or nothing, and returns all declarations. */
-export function outageActions(network: () => PeerNetwork | undefined): AdminActions {
+export function outageActions(network: () => PeerNetwork | undefined): AdminActions<`outage-${string}`> {
   return {
     async 'outage-declare'(body) {
       const { registry, forMs } = isObject(body) ? body : {}

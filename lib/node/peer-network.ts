@@ -1,4 +1,5 @@
 import { hashPrivate } from '../base/config/private-names.ts'
+import { merge } from '../base/core/compose.ts'
 import { describeError } from '../base/core/errors.ts'
 import type { Service } from '../base/core/ports.ts'
 import { resolveConfig } from '../base/core/resolved-config.ts'
@@ -20,11 +21,11 @@ export async function createPeerNetwork(options: PeerNetworkOptions): Promise<Pe
   const context = createNetworkContext(options)
   const peers = await createPeers(context)
   const content = await createContent(context, peers)
-  const transfers = createTransferServices(context, { ...peers, ...content })
-  const lookups = await createLookupServices(context, { ...peers, ...content, ...transfers })
-  const upkeep = createUpkeep(context, { ...peers, ...content, ...transfers })
-  const parts = { ...peers, ...content, ...transfers, ...lookups, ...upkeep }
-  return { ...interfaceOf(options, parts), ...lifecycleOf(options, parts) }
+  const transfers = createTransferServices(context, merge(peers, content))
+  const lookups = await createLookupServices(context, merge(peers, content, transfers))
+  const upkeep = createUpkeep(context, merge(peers, content, transfers))
+  const parts = merge(peers, content, transfers, lookups, upkeep)
+  return merge(interfaceOf(options, parts), lifecycleOf(options, parts))
 }
 
 /** The services stop in the reverse order of their start. */

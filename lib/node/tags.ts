@@ -2,6 +2,7 @@ import { maxWildcardCopies } from '../adapters/hosts-toml/wildcard-copies.ts'
 import type { TagCheckOptions } from '../adapters/upstream/tag-check.ts'
 import { offerFilter } from '../base/config/tag-policy.ts'
 import { isInCluster, type TagName } from '../base/core/cluster.ts'
+import { complete } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
 import type { TagRules } from '../base/core/settings.ts'
 import { type BuildSources, buildFacts } from '../mirror/tags/build-facts.ts'
@@ -60,19 +61,20 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   const pages = new RegistryPages((registry, page) => catalog.hasLocal(registry, page), clock)
   const hasPage = pages.checked.bind(pages)
   const withdrawn = new WithdrawnTags((name) => builds.held(name), clock)
-  const resolver = new TagResolver({
-    onDecision: (...decided) => withdrawn.decided(...decided),
-    builds,
-    notes,
-    pulls,
-    images,
-    check,
-    hasPage,
-    ...facts,
-    hasOtherMirror: (registry) => rules().hasEmbeddedMirror?.(registry) === true,
-    clock,
-    metrics,
-  })
+  const resolver = new TagResolver(
+    complete(facts, {
+      onDecision: (...decided) => withdrawn.decided(...decided),
+      builds,
+      notes,
+      pulls,
+      images,
+      check,
+      hasPage,
+      hasOtherMirror: (registry) => rules().hasEmbeddedMirror?.(registry) === true,
+      clock,
+      metrics,
+    }),
+  )
   const usedRegistries = () =>
     [...new Set([...catalog.registries(), ...pulls.registries()])]
       .filter(isCurrent)
@@ -88,7 +90,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     rng,
     metrics,
   })
-  const outages = createOutages(options, { ...parts, builds, notes, hasPage, hints })
+  const outages = createOutages(options, complete(parts, { builds, notes, hasPage, hints }))
   const failures = new FailedPulls({
     pulls,
     filter,
@@ -102,7 +104,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   })
   const served = new ServedPulls({ catalog, images, health: upstream.health })
   const hiding = new HidingImports({ notes, builds, pulls, clock, check: (name) => client.checkTag(name) })
-  return {
+  return complete(outages, {
     builds,
     resolver,
     notes,
@@ -112,7 +114,6 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     pullFailed: (name) => client.pullFailed(name),
     served,
     hints,
-    ...outages,
     storeChanged(change) {
       notes.storeChanged(change)
       failures.storeChanged(change)
@@ -120,5 +121,5 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     },
     problems: () => [failures, hiding, withdrawn, outages.declarations].flatMap((part) => part.problems()),
     usedRegistries,
-  }
+  })
 }

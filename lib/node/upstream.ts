@@ -3,6 +3,7 @@ import { upstreamHosts } from '../adapters/hosts-toml/upstream-hosts.ts'
 import { RegistryClient } from '../adapters/upstream/registry-client.ts'
 import { createUpstreamReach, type UpstreamReachOptions } from '../adapters/upstream/upstream-reach.ts'
 import type { NodeSettings } from '../base/config/settings-watcher.ts'
+import { complete } from '../base/core/compose.ts'
 import type { Service } from '../base/core/ports.ts'
 import type { EndpointProbe } from '../base/core/tag-check.ts'
 
@@ -30,9 +31,9 @@ export function createUpstream(
 ) {
   const probe = containerdProbe(() => settings().config)
   const hostsOf = (registry: string) => upstreamHosts(settings().config, settings().registries, registry)
-  const client = new RegistryClient(hostsOf, { probe, clock: ports.clock })
+  const client = new RegistryClient(hostsOf, complete({ probe, clock: ports.clock, timing: undefined }))
   const isReachableByDefault = settings().config.store.type === 'containerd'
-  const upstream = createUpstreamReach({ client, isReachableByDefault, ...ports })
+  const upstream = createUpstreamReach(complete(ports, { client, isReachableByDefault }))
   const probes: Service = {
     start: () => removeProbeDirs(settings().config.certsDir),
     stop() {

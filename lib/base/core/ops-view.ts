@@ -92,7 +92,9 @@ export interface ReadyView extends TypeOf<typeof statusApi.ready> {}
  * maps a JSON request to a JSON response.
  * @throws StarlingError
  */
-export type AdminActions = Readonly<Record<string, (body: unknown) => Promise<unknown>>>
+export type AdminActions<Name extends string = string> = Readonly<
+  Record<Name, (body: unknown) => Promise<unknown>>
+>
 
 /** The node's interface to the ops API. */
 export interface NodeView {

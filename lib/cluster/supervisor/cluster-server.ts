@@ -47,7 +47,7 @@ export interface ClusterServerOptions {
 export interface ClusterServer extends Service {
   /** In-process connection for this server's own node, which needs no token. */
   readonly connection: ServerConnection
-  readonly admin: AdminActions
+  readonly admin: AdminActions<`${'token' | 'node' | 'rotate' | 'rotation'}-${string}`>
   /** Returns the server CA that currently issues certificates. */
   serverCa(): KeyPair
   /** Applies the settings that can be reloaded at runtime. Never throws. */

@@ -51,7 +51,7 @@ export interface ClusterImportsOptions {
 
 /** The imports of `kubectl starling import`. Start it before the mirror, so that the first pull finds the entries. */
 export interface ClusterImports extends Service {
-  readonly admin: AdminActions
+  readonly admin: AdminActions<`imports-${string}`>
   readonly reconciler: Pick<ImportReconciler, 'buildOf' | 'entries' | 'storing' | 'progress'>
   problems(): Problem[]
   stored(change: StoreChange): void

@@ -80,7 +80,7 @@ export interface KeptImagesOptions {
 /** The copies of `keepUsed` and `keep`. */
 export interface KeptImages extends Service {
   state(): KeepState | undefined
-  readonly admin: AdminActions
+  readonly admin: AdminActions<`keep-${string}`>
   readonly observer: Omit<NetworkObserver, 'memberChanged'>
 }
 

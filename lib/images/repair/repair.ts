@@ -16,7 +16,7 @@ const actions: readonly (keyof RepairActions)[] = [
 
 export interface NodeRepair extends Service {
   readonly carriers: Carriers
-  readonly admin: AdminActions
+  readonly admin: AdminActions<`repair-${string}`>
 }
 
 export function createNodeRepair(options: Omit<RepairJobsOptions, 'carriers'>): NodeRepair {

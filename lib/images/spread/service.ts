@@ -48,7 +48,7 @@ export interface SpreadOptions extends SpreadWorkerOptions {
 
 /** Coordinates this node's pre-pull orders and executes the orders that it receives. */
 export interface SpreadService extends Service {
-  readonly admin: AdminActions
+  readonly admin: AdminActions<`spread-${string}`>
   view(): SpreadsView
   /** Attaches the service to a peer network, replacing the previous one. */
   use(network: SpreadNetwork): void

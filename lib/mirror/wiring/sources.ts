@@ -1,3 +1,4 @@
+import { complete } from '../../base/core/compose.ts'
 import type { TransferConfig } from '../../base/core/config.ts'
 import type { ContentStore, StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
@@ -53,49 +54,53 @@ export function createSources(options: PeerNetworkOptions, parts: Parts): NodeSo
   })
   const sourcesLog = log.child({ part: 'sources' })
   const isDownloading = () => parts.downloads().hasRoles()
-  const selector = new SourceSelector({
-    ...parts,
-    rates,
-    capacity: new CapacityTests({ ...parts, isDownloading, clock, log: sourcesLog }),
-    ownLink: new OwnLink({ ...parts, clock, log: sourcesLog }),
-    clock,
-    rng,
-    metrics,
-    isReachable: (registry) => upstream.isReachable(registry),
-    sampleBlob: (blob, limits) => registryClient.sampleBlob(blob, limits),
-    checkAccess: (blob) => registryClient.blobAccess(blob),
-    cpuTimes() {
-      const containerd = store.cpuTimes?.()
-      const mirror = containerd && processCpuTimes()
-      return containerd && mirror && { containerd, mirror }
-    },
-    seesDownloads: store.source().kind === 'containerd',
-    isEmbeddedSource: ({ registry, digest }) =>
-      options.settings.current().access?.hasEmbeddedMirror?.(registry) === true &&
-      parts.catalog.findHolders(registry, digest, 1).peers.length > 0,
-    async readManifest(digest) {
-      const bytes = await manifests.readLocal(digest).catch(() => undefined)
-      return bytes && parseManifest(bytes)
-    },
-    log: sourcesLog,
-  })
-  const manifests: ManifestReader = createManifestReader({
-    ...parts,
-    clock,
-    order: (members) => selector.order(members),
-    onUnresponsive(peerId) {
-      selector.unresponsive(peerId)
-      parts.membership.hint(peerId, 'stalled')
-    },
-  })
+  const selector = new SourceSelector(
+    complete(parts, {
+      rates,
+      capacity: new CapacityTests(complete(parts, { isDownloading, clock, log: sourcesLog })),
+      ownLink: new OwnLink(complete(parts, { clock, log: sourcesLog })),
+      clock,
+      rng,
+      metrics,
+      isReachable: (registry) => upstream.isReachable(registry),
+      sampleBlob: (blob, limits) => registryClient.sampleBlob(blob, limits),
+      checkAccess: (blob) => registryClient.blobAccess(blob),
+      cpuTimes() {
+        const containerd = store.cpuTimes?.()
+        const mirror = containerd && processCpuTimes()
+        return containerd && mirror && { containerd, mirror }
+      },
+      seesDownloads: store.source().kind === 'containerd',
+      isEmbeddedSource: ({ registry, digest }) =>
+        options.settings.current().access?.hasEmbeddedMirror?.(registry) === true &&
+        parts.catalog.findHolders(registry, digest, 1).peers.length > 0,
+      async readManifest(digest) {
+        const bytes = await manifests.readLocal(digest).catch(() => undefined)
+        return bytes && parseManifest(bytes)
+      },
+      log: sourcesLog,
+    }),
+  )
+  const manifests: ManifestReader = createManifestReader(
+    complete(parts, {
+      clock,
+      order: (members) => selector.order(members),
+      onUnresponsive(peerId) {
+        selector.unresponsive(peerId)
+        parts.membership.hint(peerId, 'stalled')
+      },
+    }),
+  )
   return {
     selector,
     manifests,
-    readAhead: createReadAhead(options, {
-      ...parts,
-      sources: selector.sources,
-      flights: parts.downloads,
-    }),
+    readAhead: createReadAhead(
+      options,
+      complete(parts, {
+        sources: selector.sources,
+        flights: parts.downloads,
+      }),
+    ),
     rates,
     storeChanged(change) {
       imported.storeChanged(change)

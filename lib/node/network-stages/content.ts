@@ -1,6 +1,7 @@
 import { join } from 'node:path'
 import { createStore } from '../../adapters/stores/create-store.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
+import { complete } from '../../base/core/compose.ts'
 import { isReachable } from '../../base/core/peer.ts'
 import { preferConnected } from '../../cluster/catalog/partners.ts'
 import { createCatalogService } from '../../cluster/catalog/service.ts'
@@ -16,39 +17,48 @@ function createCatalog(
   { host, rpc, attestations, membership }: PeersStage,
 ): CatalogService {
   const { config, settings, clock, rng, log, metrics } = options
-  const announced = createCatalogService({
-    bus: host,
-    rpc,
-    clock,
-    rng,
-    logger: log,
-    metrics,
-    peerId: identity.peerId,
-    privateKey: identity.identityPrivateKey,
-    isAttested: (peerId) => attestations.isAttested(peerId),
-    partners: (registry, isCatchingUp) => {
-      const all = membership
-        .members()
-        .filter((member) => !member.self && isReachable(member.state))
-        .map((member) => member.record.peerId)
-        .filter((peerId) => membership.registriesOf(peerId)?.includes(registry) ?? true)
-      return preferConnected(all, new Set(host.connections().map(({ peerId }) => peerId)), isCatchingUp, rng)
-    },
-    filter,
-    flights: {
-      hasRoles: () => late.flights.get().hasRoles(),
-      // Two holders are enough to seed a flight, and the catalog still lists the blob if one of them fails.
-      hasEnoughHolders(name, digest) {
-        const selector = late.selector.get()
-        const { candidates } = selector.candidatesFor(name, digest)
-        return candidates.filter(({ peer }) => selector.isHealthyAndNear(peer.peerId)).length >= 2
+  const announced = createCatalogService(
+    complete({
+      bus: host,
+      rpc,
+      clock,
+      rng,
+      logger: log,
+      metrics,
+      peerId: identity.peerId,
+      privateKey: identity.identityPrivateKey,
+      isAttested: (peerId) => attestations.isAttested(peerId),
+      partners: (registry, isCatchingUp) => {
+        const all = membership
+          .members()
+          .filter((member) => !member.self && isReachable(member.state))
+          .map((member) => member.record.peerId)
+          .filter((peerId) => membership.registriesOf(peerId)?.includes(registry) ?? true)
+        return preferConnected(
+          all,
+          new Set(host.connections().map(({ peerId }) => peerId)),
+          isCatchingUp,
+          rng,
+        )
       },
-    },
-    isWithheld: (digest) => late.integrity.get().isWithheld(digest),
-    dataDir: config.dataDir,
-    memoryPath: join(config.dataDir, 'catalog'),
-    mirrors: settings.current().mirrors,
-  })
+      filter,
+      flights: {
+        hasRoles: () => late.flights.get().hasRoles(),
+        // Two holders are enough to seed a flight, and the catalog still lists the blob if one of them fails.
+        hasEnoughHolders(name, digest) {
+          const selector = late.selector.get()
+          const { candidates } = selector.candidatesFor(name, digest)
+          return candidates.filter(({ peer }) => selector.isHealthyAndNear(peer.peerId)).length >= 2
+        },
+      },
+      isWithheld: (digest) => late.integrity.get().isWithheld(digest),
+      dataDir: config.dataDir,
+      memoryPath: join(config.dataDir, 'catalog'),
+      mirrors: settings.current().mirrors,
+      epochs: undefined,
+      timers: undefined,
+    }),
+  )
   const isCurrent = (name: string) => settings.current().tagRules?.(name).resolve === 'current'
   return withImportedTags(withLatestTags(announced, isCurrent), options.importedBuild)
 }
@@ -57,18 +67,20 @@ function createCatalog(
 export async function createContent(context: NetworkContext, peers: PeersStage) {
   const { options, filter, late } = context
   const { config, registry, clock, log, metrics } = options
-  const store = await createStore({ ...options, filter })
+  const store = await createStore(complete(options, { filter }))
   const audit = throttledAudit(store, clock, log)
   const catalog = createCatalog(context, peers)
-  const integrity = createIntegrityService({
-    dataDir: config.dataDir,
-    inspect: (digest) => registry.inspect(digest),
-    catalog,
-    recheckMs: Math.min(30_000, config.auditIntervalMs),
-    clock,
-    log: log.child({ part: 'integrity' }),
-    metrics,
-  })
+  const integrity = createIntegrityService(
+    complete({
+      dataDir: config.dataDir,
+      inspect: (digest) => registry.inspect(digest),
+      catalog,
+      recheckMs: Math.min(30_000, config.auditIntervalMs),
+      clock,
+      log: log.child({ part: 'integrity' }),
+      metrics,
+    }),
+  )
   late.integrity.provide(integrity)
   return { store, audit, catalog, integrity }
 }

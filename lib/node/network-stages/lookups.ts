@@ -1,4 +1,5 @@
 import { mirrorEndpoint } from '../../base/config/mirror-url.ts'
+import { complete } from '../../base/core/compose.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Reference } from '../../base/core/reference.ts'
 import { createLayerRetention } from '../../images/retain/layer-retention.ts'
@@ -30,39 +31,40 @@ export async function createLookupServices(
     store,
     askHolder: (holder, blob) => sources.rates.askHolder(holder, blob),
   })
-  const retention = await createLayerRetention(config, { ...options, catalog, filter })
+  const retention = await createLayerRetention(config, complete(options, { catalog, filter }))
   const createdMs = clock.monotonicMs()
   let hasInventory = false
   const bypassedTags = new Set<Reference>()
-  const control = createRegistryControl({
-    bypassedTags,
-    upstream: options.upstream,
-    quarantine,
-    flights,
-    catalog,
-    membership,
-    mirrors: () => settings.current().mirrors,
-    tagRules,
-    access: imageAccess.requests,
-    tags,
-    tagSource,
-    filter,
-    selector: sources.selector,
-    readAhead: sources.readAhead,
-    unfinished: options.unfinished,
-    beforeLookup: (name, query) => retention?.requested(name, query),
-    ownEndpoint: mirrorEndpoint(config.registry.listen),
-    isOffline: watchOffline(options.upstream, clock, () => parts.link.downSinceMs()),
-    clock,
-    log: log.child({ part: 'registry' }),
-    metrics,
-    // After a restart, peers still list this node's blobs and request them immediately.
-    isListing: () => !hasInventory && clock.monotonicMs() - createdMs < maxListingMs,
-    ...carrierHooks(options.carriers, imageAccess.requests, [tagSource, options.observer]),
-    onMissing: () => parts.audit(),
-    onDamaged: (digest) => integrity.damaged(digest),
-    onVerified: (digest) => integrity.verified(digest),
-  })
+  const control = createRegistryControl(
+    complete(carrierHooks(options.carriers, imageAccess.requests, [tagSource, options.observer]), {
+      bypassedTags,
+      upstream: options.upstream,
+      quarantine,
+      flights,
+      catalog,
+      membership,
+      mirrors: () => settings.current().mirrors,
+      tagRules,
+      access: imageAccess.requests,
+      tags,
+      tagSource,
+      filter,
+      selector: sources.selector,
+      readAhead: sources.readAhead,
+      unfinished: options.unfinished,
+      beforeLookup: (name, query) => retention?.requested(name, query),
+      ownEndpoint: mirrorEndpoint(config.registry.listen),
+      isOffline: watchOffline(options.upstream, clock, () => parts.link.downSinceMs()),
+      clock,
+      log: log.child({ part: 'registry' }),
+      metrics,
+      // After a restart, peers still list this node's blobs and request them immediately.
+      isListing: () => !hasInventory && clock.monotonicMs() - createdMs < maxListingMs,
+      onMissing: () => parts.audit(),
+      onDamaged: (digest) => integrity.damaged(digest),
+      onVerified: (digest) => integrity.verified(digest),
+    }),
+  )
 
   async function onStoreChange(change: StoreChange): Promise<void> {
     imageAccess.storeChanged(change)

@@ -1,4 +1,5 @@
 import { X509Certificate } from 'node:crypto'
+import { complete, merge } from '../../base/core/compose.ts'
 import { readsPairedDatagrams } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { splitDatagrams } from '../../base/core/split-datagrams.ts'
@@ -23,23 +24,39 @@ function createTransport({ options, identity, late }: NetworkContext) {
   const connectionFailures = new ConnectionFailures(clock)
   const common = { clock, metrics, rng, credentials, connectionFailures, listen: config.p2p.listen }
   const certificate = new X509Certificate(identity.serving.certPem)
-  const addresses = new PeerAddresses({
-    ...config.p2p,
-    hints: { others: othersIn(config), isNamed: (host) => certificate.checkIP(host) !== undefined },
-  })
-  const link = new LinkWatch({ host: () => addresses.own[0]?.host, clock })
-  const attestations = new AttestationStore({ ...common, logger: log, dataDir: config.dataDir })
-  const host = createHost({ ...common, attestations, logger: log.child({ part: 'network' }) })
+  const addresses = new PeerAddresses(
+    complete(config.p2p, {
+      hints: { others: othersIn(config), isNamed: (host) => certificate.checkIP(host) !== undefined },
+      machine: undefined,
+    }),
+  )
+  const link = new LinkWatch(complete({ host: () => addresses.own[0]?.host, clock, machine: undefined }))
+  const attestations = new AttestationStore(
+    complete(common, { logger: log, dataDir: config.dataDir, maxEntries: undefined, saveDelayMs: undefined }),
+  )
+  const host = createHost(
+    complete(common, {
+      attestations,
+      logger: log.child({ part: 'network' }),
+      inboundLimits: undefined,
+      rpcLimits: undefined,
+      pskTimeoutMs: undefined,
+      duplicateGraceMs: undefined,
+      maintenanceIntervalMs: undefined,
+    }),
+  )
   const roundTripMs = (peerId: PeerId): number => late.selector.get().roundTripMs(peerId)
   const rpc = allowForDistance(host, roundTripMs)
   const memberOf = (peerId: PeerId) => late.membership.get().get(peerId)
-  const udp = createUdpTransport({
-    ...common,
-    attestations,
-    enabled: config.p2p.udp,
-    readsPaired: (peerId) => readsPairedDatagrams(memberOf(peerId)),
-    logger: log.child({ part: 'datagrams' }),
-  })
+  const udp = createUdpTransport(
+    complete(common, {
+      attestations,
+      enabled: config.p2p.udp,
+      readsPaired: (peerId) => readsPairedDatagrams(memberOf(peerId)),
+      logger: log.child({ part: 'datagrams' }),
+      receiveGate: undefined,
+    }),
+  )
   const heard = new LastSeen(clock)
   const observed = addresses.listenTo(heard.listenTo(udp), (peerId) => memberOf(peerId)?.record)
   const datagrams = splitDatagrams(observed, datagramVersions)
@@ -60,7 +77,7 @@ export async function createPeers(context: NetworkContext) {
   })
   late.membership.provide(membership)
   options.observer.connected({ membership, datagrams: datagrams.activity, rpc })
-  return { ...transport, membership }
+  return merge(transport, { membership })
 }
 
 export type PeersStage = Awaited<ReturnType<typeof createPeers>>

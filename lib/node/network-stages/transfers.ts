@@ -1,4 +1,5 @@
 import { transferOf } from '../../base/config/transfer-section.ts'
+import { complete } from '../../base/core/compose.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { createNodeFlights } from '../../mirror/flights/create.ts'
 import { createQuarantine } from '../../mirror/routing/quarantine/service.ts'
@@ -31,39 +32,44 @@ export function createTransferServices(
     },
     log: log.child({ part: 'quarantine' }),
   })
-  const sources = createSources(options, {
-    catalog,
-    membership,
-    quarantine,
-    heard: parts.heard,
-    rpc,
-    store,
-    credentials,
-    roundTripMs: parts.roundTripMs,
-    downloads: () => late.flights.get(),
-    transfer: () => transfer,
-    settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
-  })
+  const sources = createSources(
+    options,
+    complete({
+      catalog,
+      membership,
+      quarantine,
+      heard: parts.heard,
+      rpc,
+      store,
+      credentials,
+      roundTripMs: parts.roundTripMs,
+      downloads: () => late.flights.get(),
+      transfer: () => transfer,
+      settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
+    }),
+  )
   late.selector.provide(sources.selector)
-  const flights = createNodeFlights({
-    peerId: identity.peerId,
-    membership,
-    catalog,
-    settings,
-    config,
-    store,
-    filter,
-    clock,
-    log,
-    metrics,
-    memory: options.flightMemory,
-    datagrams: parts.datagrams.flights,
-    rpc,
-    maxConcurrentUploads: () => transfer.upload.atOnce,
-    isWithheld: (digest) => integrity.isWithheld(digest),
-    spoolOf: (digest) => sources.readAhead.spools.get(digest),
-    sources: sources.selector,
-  })
+  const flights = createNodeFlights(
+    complete({
+      peerId: identity.peerId,
+      membership,
+      catalog,
+      settings,
+      config,
+      store,
+      filter,
+      clock,
+      log,
+      metrics,
+      memory: options.flightMemory,
+      datagrams: parts.datagrams.flights,
+      rpc,
+      maxConcurrentUploads: () => transfer.upload.atOnce,
+      isWithheld: (digest) => integrity.isWithheld(digest),
+      spoolOf: (digest) => sources.readAhead.spools.get(digest),
+      sources: sources.selector,
+    }),
+  )
   late.flights.provide(flights)
   function setTransferLimits(next: NodeConfig): void {
     transfer = transferOf(next)

@@ -1,4 +1,5 @@
 import type { SettingsWatcher } from '../../base/config/settings-watcher.ts'
+import { complete, merge } from '../../base/core/compose.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { NodeView } from '../../base/core/ops-view.ts'
 import type { Logger } from '../../base/core/ports.ts'
@@ -11,7 +12,8 @@ import type { StartOptions } from '../node-types.ts'
 import { createMetrics } from '../ops/metrics.ts'
 
 /** The options of `startNode`, with their defaults. */
-export type ResolvedStartOptions = StartOptions & Required<Pick<StartOptions, 'role' | 'signal'>>
+export type ResolvedStartOptions = Omit<StartOptions, 'configFile'> &
+  Required<Pick<StartOptions, 'role' | 'signal'>> & { readonly configFile: string | undefined }
 
 /** All of a node's dependency cycles. */
 function createCycles() {
@@ -35,16 +37,23 @@ export function createNodeContext(
   running: ServiceStack,
 ) {
   const clock = systemClock
-  const { metrics, ...exporter } = createMetrics({
-    log,
-    spegel: config.metrics?.spegelNames === false ? undefined : () => clock.wallMs(),
-  })
+  const { metrics, ...exporter } = createMetrics(
+    complete({
+      log,
+      spegel: config.metrics?.spegelNames === false ? undefined : () => clock.wallMs(),
+      strict: undefined,
+      table: undefined,
+    }),
+  )
   const late = createCycles()
+  const ports = { clock, rng: createSystemRng(), log, metrics }
   return {
     options,
     running,
-    /** `config` is the configuration at the start. */
-    common: { config, clock, rng: createSystemRng(), log, metrics },
+    /** For the parts that follow the current configuration. */
+    ports,
+    /** The ports, and the configuration at the start. */
+    common: merge(ports, { config }),
     exporter,
     late,
     /** Undefined while nothing is shared. A change of the configuration may replace the network. */

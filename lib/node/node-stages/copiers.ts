@@ -1,3 +1,4 @@
+import { complete, merge } from '../../base/core/compose.ts'
 import { createImageUses } from '../../images/copies/image-uses.ts'
 import { PullPriority } from '../../images/copies/pull-priority.ts'
 import { createListPuller } from '../../images/import/list-puller.ts'
@@ -14,43 +15,46 @@ import type { SettingsStage } from './settings.ts'
 
 /** Creates the features that copy images outside a pull. */
 export function createCopiers(
-  { common, options, late, network }: NodeContext,
+  { common, ports, options, late, network }: NodeContext,
   parts: IdentityStage & SettingsStage & ImportsStage & MonitorsStage,
 ) {
   const { settings, currentConfig, registryClient, activity, clusterImports } = parts
-  const spread = createNodeSpread({
-    ...common,
-    settings,
-    credentials: parts.credentials,
-    network,
-    upstream: parts.upstream,
-    registryClient,
-    transfers: activity.transfers,
-    importedDigest: (name) => clusterImports.reconciler.buildOf(name)?.digest,
-    peerPuller: () => createListPuller(currentConfig()),
-    emit: (event) => activity.events.add(event),
-    limitDownloads: (rate) => late.mirror.get().limitDownloads(rate),
-    serverCa: parts.server?.serverCa,
-  })
+  const spread = createNodeSpread(
+    complete(common, {
+      settings,
+      credentials: parts.credentials,
+      network,
+      upstream: parts.upstream,
+      registryClient,
+      transfers: activity.transfers,
+      importedDigest: (name) => clusterImports.reconciler.buildOf(name)?.digest,
+      peerPuller: () => createListPuller(currentConfig()),
+      emit: (event) => activity.events.add(event),
+      limitDownloads: (rate) => late.mirror.get().limitDownloads(rate),
+      serverCa: parts.server?.serverCa,
+    }),
+  )
   const priority = new PullPriority(common.clock, () => network()?.flights.hasRoles() === true)
   const uses = createImageUses(currentConfig, common)
-  const copying = { ...common, priority, uses, settings, network, listPods: options.listPods }
-  const prefetch = new NodePrefetch({ ...copying, onUsed: (bytes) => activity.count('peers', bytes) })
-  const kept = createKeptImages({
-    ...copying,
-    imports: () => clusterImports.reconciler.entries(),
-    role: parts.agent && options.role,
-    prefetch,
-    registryClient,
-  })
+  const copying = merge(ports, { priority, uses, settings, network, listPods: options.listPods })
+  const prefetch = new NodePrefetch(complete(copying, { onUsed: (bytes) => activity.count('peers', bytes) }))
+  const kept = createKeptImages(
+    complete(copying, {
+      imports: () => clusterImports.reconciler.entries(),
+      role: parts.agent && options.role,
+      prefetch,
+      registryClient,
+    }),
+  )
   late.kept.provide(kept)
-  const lazyCopies = new LazyCopies({ ...copying, config: currentConfig })
-  const repair = createNodeRepair({
-    ...copying,
-    config: currentConfig,
-    registryClient,
-    upstream: parts.upstream,
-  })
+  const lazyCopies = new LazyCopies(complete(copying, { config: currentConfig }))
+  const repair = createNodeRepair(
+    complete(copying, {
+      config: currentConfig,
+      registryClient,
+      upstream: parts.upstream,
+    }),
+  )
   return { spread, priority, prefetch, kept, lazyCopies, repair }
 }
 

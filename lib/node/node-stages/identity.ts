@@ -1,19 +1,21 @@
+import { complete } from '../../base/core/compose.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { createValue } from '../../base/core/value.ts'
 import { createCloneGuard } from '../../cluster/peers/clone-guard.ts'
 import { loadCredentials } from '../../cluster/trust/files.ts'
-import { keepIssuedFiles, listsItself, presenceIn } from '../node-trust.ts'
+import { keepIssuedFiles, listsItself, presenceIn, restrictedBy } from '../node-trust.ts'
 import type { NodeContext } from './context.ts'
 
 async function startServer({ common, options, running, late, network }: NodeContext) {
   if (options.role !== 'server') return undefined
   const { openClusterServer } = await import('../../cluster/supervisor/cluster-server.ts')
-  const server = await openClusterServer({
-    ...common,
-    metricsText: () => late.view.get().metrics(),
-    presence: () => presenceIn(network()),
-    signal: options.signal,
-  })
+  const server = await openClusterServer(
+    complete(common, {
+      metricsText: () => late.view.get().metrics(),
+      presence: () => presenceIn(network()),
+      signal: options.signal,
+    }),
+  )
   await running.start(server)
   return server
 }
@@ -23,7 +25,9 @@ async function joinServer(context: NodeContext, server: Awaited<ReturnType<typeo
   const { common, options, running } = context
   if (server === undefined && common.config.join === undefined) return undefined
   const { openClusterAgent } = await import('../../cluster/supervisor/cluster-agent.ts')
-  const agent = await openClusterAgent({ ...common, connection: server?.connection, signal: options.signal })
+  const agent = await openClusterAgent(
+    complete(common, { connection: server?.connection, signal: options.signal }),
+  )
   running.add(agent)
   return agent
 }
@@ -34,19 +38,17 @@ export async function obtainIdentity(context: NodeContext) {
   const { config, clock } = common
   const server = await startServer(context)
   const agent = await joinServer(context, server)
-  const issued = await keepIssuedFiles({
-    ...common,
-    signal: options.signal,
-    changed: () => void late.settings.get().reload(),
-  })
+  const issued = await keepIssuedFiles(
+    complete(common, {
+      signal: options.signal,
+      changed: () => void late.settings.get().reload(),
+    }),
+  )
   if (issued !== undefined) running.add(issued)
 
   const cloneGuard = createCloneGuard(common)
-  const loadTrust = async ({ trust, node }: NodeConfig) => ({
-    ...(issued?.unsaved?.() ?? (await loadCredentials(trust, node.name, clock.wallMs()))),
-    // A reload that removes trust.kubelet leaves the Kubernetes CAs in place, so it must not lift this restriction.
-    ...(config.trustKubelet !== undefined && { kubeletsOnly: true }),
-  })
+  const loadTrust = async ({ trust, node }: NodeConfig) =>
+    restrictedBy(config, issued?.unsaved?.() ?? (await loadCredentials(trust, node.name, clock.wallMs())))
   const credentials = agent?.credentials ?? createValue(await loadTrust(config))
   const isSelfRevoked = () =>
     [agent, server].some((part) => part?.isRevokedByServer()) || listsItself(credentials.current())

@@ -1,3 +1,4 @@
+import { complete, merge } from '../../base/core/compose.ts'
 import type { NetworkObserver } from '../../mirror/wiring/peer-network-parts.ts'
 import { Mirror } from '../mirror.ts'
 import { combineObservers } from '../observer.ts'
@@ -11,10 +12,22 @@ import type { SettingsStage } from './settings.ts'
 /** The results of all stages before the mirror. */
 export type NodeParts = IdentityStage & SettingsStage & ImportsStage & MonitorsStage & CopiersStage
 
+/** The parts that have an observer's hook or an `observer`, except those that `others` calls. */
+type Observing =
+  | 'others'
+  | Exclude<
+      keyof {
+        [Name in keyof NodeParts as keyof NodeParts[Name] & (keyof NetworkObserver | 'observer') extends never
+          ? never
+          : Name]: unknown
+      },
+      'clusterImports' | 'pod'
+    >
+
 /** Passes the events of each peer network to the features. */
 function createObserver({ exporter }: NodeContext, parts: NodeParts): NetworkObserver {
   const { clusterImports } = parts
-  const others: Partial<NetworkObserver> = {
+  const others: Pick<NetworkObserver, 'stored' | 'connected' | 'requested'> = {
     stored(change) {
       clusterImports.stored(change)
       parts.pod.stored(change)
@@ -32,10 +45,11 @@ function createObserver({ exporter }: NodeContext, parts: NodeParts): NetworkObs
       if (!fromPeer && status === 404 && registry !== undefined) parts.upstream.missed(registry, path)
     },
   }
-  return combineObservers(
-    [parts.priority, parts.kept.observer, parts.prefetch],
-    [parts.activity.observer, parts.pulls, parts.lazyCopies, others],
-  )
+  const { priority, kept, prefetch, activity, pulls, lazyCopies } = parts
+  const keepers = { priority, kept: kept.observer, prefetch }
+  const rest = { activity: activity.observer, pulls, lazyCopies, others }
+  merge(keepers, rest) satisfies Record<Observing, unknown>
+  return combineObservers(Object.values(keepers), Object.values(rest))
 }
 
 /** Creates the mirror, which runs the registry API and a peer network. */
@@ -45,8 +59,7 @@ export function createMirror(context: NodeContext, parts: NodeParts): Mirror {
   const mirror = new Mirror({
     settings: settings.current(),
     updateHostsToml: (wanted) => parts.hosts.write(wanted),
-    parts: {
-      ...context.common,
+    parts: complete(context.common, {
       role,
       addPeers: async (resolved) =>
         resolved.concat(agent?.peers() ?? (await discoverPeers?.(resolved)) ?? []),
@@ -63,7 +76,7 @@ export function createMirror(context: NodeContext, parts: NodeParts): Mirror {
       carriers: parts.repair.carriers,
       unfinished: () => parts.prefetch.unfinished(),
       observer: createObserver(context, parts),
-    },
+    }),
   })
   context.late.mirror.provide(mirror)
   return mirror

@@ -1,4 +1,5 @@
 import { createContainerdWatch } from '../../adapters/containerd-config/containerd-watch.ts'
+import { complete } from '../../base/core/compose.ts'
 import { createDiskWatch, watchedDisks } from '../../images/copies/disk-watch.ts'
 import { ImportRequests } from '../../images/import/cluster/import-requests.ts'
 import { RecentRequests } from '../../mirror/routing/recent-requests.ts'
@@ -21,30 +22,37 @@ export function createMonitors(
   const { settings, currentConfig } = parts
   return {
     requests: new RecentRequests(),
-    activity: createActivity({
-      importRequests: new ImportRequests(parts.clusterImports.reconciler),
-      clock,
-      log,
-      dataDir: config.dataDir,
-      config: currentConfig,
-      view: () => late.view.get(),
-      network,
-      credentials: parts.credentials,
-      expectedNodes: options.expectedNodes,
-      unlistedImages: () => unlistedImages(late.kept.get().state() ?? {}, settings.current(), clock.wallMs()),
-      upstream: parts.upstream,
-      moved: exporter.moved,
-    }),
+    activity: createActivity(
+      complete({
+        importRequests: new ImportRequests(parts.clusterImports.reconciler),
+        clock,
+        log,
+        dataDir: config.dataDir,
+        config: currentConfig,
+        view: () => late.view.get(),
+        network,
+        credentials: parts.credentials,
+        expectedNodes: options.expectedNodes,
+        unlistedImages: () =>
+          unlistedImages(late.kept.get().state() ?? {}, settings.current(), clock.wallMs()),
+        upstream: parts.upstream,
+        moved: exporter.moved,
+      }),
+    ),
     containerd: createContainerdWatch(currentConfig),
     pod: createPodWatch({ store: config.store, env: process.env, log }),
-    pulls: new PullDiagnostics({
-      clock,
-      mirrors: () => settings.current().mirrors,
-      retainsLayers: () => currentConfig().retainLayers === true,
-      connectedMs: () => network()?.store.status().sinceMs,
-    }),
+    pulls: new PullDiagnostics(
+      complete({
+        clock,
+        mirrors: () => settings.current().mirrors,
+        retainsLayers: () => currentConfig().retainLayers === true,
+        connectedMs: () => network()?.store.status().sinceMs,
+      }),
+    ),
     disks: createDiskWatch(() => watchedDisks(currentConfig(), network()?.store.source())),
-    cpu: createCpuWatch({ clock, starvedAtMs: () => network()?.starvedAtMs() }),
+    cpu: createCpuWatch(
+      complete({ clock, starvedAtMs: () => network()?.starvedAtMs(), procDir: undefined, usedMs: undefined }),
+    ),
   }
 }
 

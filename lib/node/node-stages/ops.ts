@@ -1,3 +1,4 @@
+import { complete, merge } from '../../base/core/compose.ts'
 import type { NodeView } from '../../base/core/ops-view.ts'
 import type { Service } from '../../base/core/ports.ts'
 import { problemsOf } from '../../base/core/problems.ts'
@@ -67,20 +68,22 @@ export function createView(
 /** Creates the ops API, with the commands of each feature. */
 export function createOps({ common, network }: NodeContext, parts: NodeParts, view: NodeView): Service {
   const { config, log } = common
-  return createOpsServer({
-    view,
-    socket: config.ops.socket,
-    listen: config.ops.listen,
-    credentials: parts.credentials,
-    admin: {
-      ...parts.server?.admin,
-      ...peerActions(() => network()?.quarantine),
-      ...outageActions(network),
-      ...parts.spread.admin,
-      ...parts.kept.admin,
-      ...parts.repair.admin,
-      ...parts.clusterImports.admin,
-    },
-    log,
-  })
+  return createOpsServer(
+    complete({
+      view,
+      socket: config.ops.socket,
+      listen: config.ops.listen,
+      credentials: parts.credentials,
+      admin: merge(
+        parts.server?.admin ?? {},
+        peerActions(() => network()?.quarantine),
+        outageActions(network),
+        parts.spread.admin,
+        parts.kept.admin,
+        parts.repair.admin,
+        parts.clusterImports.admin,
+      ),
+      log,
+    }),
+  )
 }

@@ -1,6 +1,7 @@
 import { createHostsTomlSync } from '../../adapters/hosts-toml/hosts-toml-sync.ts'
 import { readConfig } from '../../base/config/config-files.ts'
 import { createSettingsWatcher } from '../../base/config/settings-watcher.ts'
+import { complete } from '../../base/core/compose.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { createUpstream } from '../upstream.ts'
 import type { NodeContext } from './context.ts'
@@ -15,24 +16,26 @@ export async function loadSettings(
   { agent, cloneGuard, credentials, loadTrust }: IdentityStage,
   savedConfig: NodeConfig | undefined,
 ) {
-  const hosts = createHostsTomlSync({
-    ...common,
-    usedRegistries: () => network()?.tags.usedRegistries() ?? [],
-    async askHostsSupport(config) {
-      const { askHostsSupport } = await import('../../adapters/containerd-config/running-containerd.ts')
-      return askHostsSupport(config)
-    },
-  })
-  const settings = createSettingsWatcher({
-    ...common,
-    configFile: options.configFile,
-    savedConfig,
-    readConfig: (file) => readConfig(file, options.role),
-    sharingAllowed: cloneGuard.sharingAllowed(agent?.sharingAllowed),
-    credentials,
-    loadCredentials: loadTrust,
-    hosts: hosts.snapshot,
-  })
+  const hosts = createHostsTomlSync(
+    complete(common, {
+      usedRegistries: () => network()?.tags.usedRegistries() ?? [],
+      async askHostsSupport(config) {
+        const { askHostsSupport } = await import('../../adapters/containerd-config/running-containerd.ts')
+        return askHostsSupport(config)
+      },
+    }),
+  )
+  const settings = createSettingsWatcher(
+    complete(common, {
+      configFile: options.configFile,
+      savedConfig,
+      readConfig: (file) => readConfig(file, options.role),
+      sharingAllowed: cloneGuard.sharingAllowed(agent?.sharingAllowed),
+      credentials,
+      loadCredentials: loadTrust,
+      hosts: hosts.snapshot,
+    }),
+  )
   late.settings.provide(settings)
   await running.start(settings)
 

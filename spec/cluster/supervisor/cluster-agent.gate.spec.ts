@@ -193,7 +193,8 @@ describe('a node that has joined', () => {
   })
 
   it('learns the revoked names from current and first-release servers', async () => {
-    const admin = (action: string, name: string) => server.part.admin[action]?.({ name })
+    const admin = (action: keyof typeof server.part.admin, name: string) =>
+      server.part.admin[action]?.({ name })
     for (const name of ['lost', 'replaced']) await joinTestNode(server, name)
     const agent = await openAgent()
     await agent.start()

@@ -35,7 +35,7 @@ describe('a revoked node', () => {
     server = cleanup.use(await startTestServer({ config: 'supervisor-metrics: true\n' }))
   })
   after(() => cleanup.disposeAsync())
-  const admin = (action: string, body: object) => server.part.admin[action]?.(body)
+  const admin = (action: keyof typeof server.part.admin, body: object) => server.part.admin[action]?.(body)
   const revokedOf = async (name: string) =>
     ((await admin('node-list', {})) as NodeRow[]).find((row) => row.name === name)?.revokedAt
 

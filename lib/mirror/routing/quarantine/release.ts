@@ -7,7 +7,9 @@ import { quarantineView } from './view.ts'
 const maxNameLength = 256
 
 /** Actions of the ops API for peers: `peers-release` takes `{ peer }`, a name or a PeerId. */
-export function peerActions(running: () => Pick<QuarantineService, 'release'> | undefined): AdminActions {
+export function peerActions(
+  running: () => Pick<QuarantineService, 'release'> | undefined,
+): AdminActions<`peers-${string}`> {
   return {
     async 'peers-release'(body): Promise<QuarantineView> {
       const { peer } = (body ?? {}) as { peer?: unknown }
