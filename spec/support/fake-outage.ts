@@ -44,7 +44,11 @@ export function outageLoad(failing: readonly number[]): NodeLoad {
     const step = kind === 2 ? 'layer' : 'name'
     const { reason, fix } = diagnose({ ...common, step, ...(kind === 1 && { obstacle }) }, 'down')
     const image = `${registry}/${name.repository}:${name.reference}`
-    return { ...problem('PULL_FAILING', `cannot pull ${image}: ${reason}`, fix), registry, images: [image] }
+    return {
+      ...problem('PULL_FAILING', { summary: `cannot pull ${image}`, cause: reason }, fix),
+      registry,
+      images: [image],
+    }
   })
   const upstreams = registries.map((registry) => ({
     registry,

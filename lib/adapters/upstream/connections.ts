@@ -11,6 +11,7 @@ import { isIP, type LookupFunction } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { readAtMost } from '../../base/core/bounded.ts'
 import { connectionProblem, systemErrorCode } from '../../base/core/errors.ts'
+import { withProxyHint } from '../../base/core/proxy-hint.ts'
 import { Agent as HttpAgent, request as plainRequest } from '../../base/system/http.ts'
 import { SerialQueue } from '../../base/system/serial-queue.ts'
 import { version } from '../../base/system/version.ts'
@@ -217,10 +218,8 @@ function failureOf(error: Error, url: URL, proxy: URL | undefined): RequestFailu
     return new RequestFailure('tls', cause, `the TLS handshake with ${url.host} failed (${cause})`)
   }
   if (isProtocolError) return new RequestFailure('unreachable', 'EPROTO', `${url.host} does not use TLS`)
-  if (proxy === undefined) {
-    const advice = 'if containerd reaches it through a proxy, set the same HTTPS_PROXY for Starling'
-    return new RequestFailure('unreachable', code, `${url.host} ${connectionProblem(error)}; ${advice}`)
-  }
+  if (proxy === undefined)
+    return new RequestFailure('unreachable', code, withProxyHint(`${url.host} ${connectionProblem(error)}`))
   const isRefused = code === 'ERR_PROXY_TUNNEL' && 'statusCode' in error
   const cause = isRefused ? `responded ${error.statusCode}` : connectionProblem(error)
   const kind = isRefused && Number(error.statusCode) >= 500 ? 'unreachable' : 'proxy'

@@ -3,6 +3,7 @@
 
 import { advice } from './advice.ts'
 import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
+import { problemSummaries } from './problem-summaries.ts'
 
 /** `error`: pulls, sharing or the protection of images fail now. `warning`: they are degraded or at risk. */
 export const severities = ['error', 'warning'] as const
@@ -205,12 +206,22 @@ export type CodeOf<S extends Severity> = {
   [Code in ProblemCode]: (typeof problemCatalog)[Code]['severity'] extends S ? Code : never
 }[ProblemCode]
 
-/** The fields by which the views group problems with their cause. Absent up to 0.12.0. */
-export const problemSubjects = {
-  /** The registry whose outage causes the problem. */
+export const podName = object({ namespace: text, name: text }, 'PodName')
+
+/** The fields by which the views group and show a problem. No view derives them from the message. */
+export const problemParts = {
+  /** What is wrong, in a few words. Absent up to 0.13.0. */
+  summary: optional(text),
+  /** Why it is wrong, with the actual values. Absent up to 0.13.0. */
+  cause: optional(text),
+  /** The registry whose outage causes the problem. Absent up to 0.12.0. */
   registry: optional(text),
-  /** For `PULL_FAILING`: all images that fail for this reason. */
+  /** For `PULL_FAILING`: all images that fail for this reason. Absent up to 0.12.0. */
   images: optional(list(text)),
+  /** The pods that the problem affects, up to 100. Absent unless Starling may list pods, and up to 0.13.0. */
+  pods: optional(list(podName)),
+  /** For `PEER_DOWN`: the ID of that peer. Absent up to 0.13.0. */
+  peerId: optional(text),
 }
 
 export const problemSchema = object(
@@ -220,7 +231,7 @@ export const problemSchema = object(
     /** One line with the actual values. Its wording may change with any version. */
     message: text,
     fix: text,
-    ...problemSubjects,
+    ...problemParts,
   },
   'Problem',
 )
@@ -228,16 +239,25 @@ export const problemSchema = object(
 /** One occurrence of a problem. */
 export interface Problem extends TypeOf<typeof problemSchema> {}
 
+/** A string is the cause, and gets the code's general summary. */
+export type Finding = string | { readonly summary: string; readonly cause: string }
+
+/** Separates an occurrence's own summary from its cause in the message. */
+export const causeSeparator = ': '
+
 /**
- * Creates a problem. A finding of several lines, such as a file's list of errors, is joined into one line.
+ * Creates a problem. A cause of several lines, such as a file's list of errors, is joined into one line.
  * @param ownFix replaces the general fix. It also ends the message, because `check`, events and older peers show only that.
  */
-export function problem(code: ProblemCode, finding: string, ownFix?: string): Problem {
+export function problem(code: ProblemCode, finding: Finding, ownFix?: string): Problem {
   const { severity, fix } = problemCatalog[code]
-  const message = finding.replaceAll('\n', '; ')
+  const isGeneral = typeof finding === 'string'
+  const summary = isGeneral ? problemSummaries[code] : finding.summary
+  const cause = (isGeneral ? finding : finding.cause).replaceAll('\n', '; ')
+  const message = isGeneral ? cause : summary + causeSeparator + cause
   return ownFix === undefined
-    ? { code, severity, message, fix }
-    : { code, severity, message: `${message}; ${ownFix}`, fix: capitalized(ownFix) }
+    ? { code, severity, message, summary, cause, fix }
+    : { code, severity, message: `${message}; ${ownFix}`, summary, cause, fix: capitalized(ownFix) }
 }
 
 /** The index at which a problem's fix begins in its message, if the message ends with it. */
@@ -245,7 +265,7 @@ export function fixIndexOf({ message, fix }: Problem): number | undefined {
   return capitalized(message.slice(-fix.length)) === fix ? message.length - fix.length : undefined
 }
 
-/** Returns one problem for each message that is defined. */
-export function problemsOf(code: ProblemCode, ...messages: readonly (string | undefined)[]): Problem[] {
-  return messages.flatMap((message) => (message === undefined ? [] : problem(code, message)))
+/** Returns one problem for each finding that is defined. */
+export function problemsOf(code: ProblemCode, ...findings: readonly (Finding | undefined)[]): Problem[] {
+  return findings.flatMap((finding) => (finding === undefined ? [] : problem(code, finding)))
 }

@@ -3,9 +3,9 @@
 import type { ClusterHealthView, NodeHealthView } from '../../base/core/activity-view.ts'
 import { isReachable, type Member, type MemberState } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import { problem } from '../../base/core/problems.ts'
+import { problem, problemCatalog } from '../../base/core/problems.ts'
 import type { NodeIdentity, NodeLoad } from './load.ts'
-import { cutMark, problemView } from './problem-reports.ts'
+import { cutMark, findingOf, problemView } from './problem-reports.ts'
 import { type DatedRollCall, isDown, missingProblem, stillMissing } from './roll-call.ts'
 import { sumTraffic, type TrafficTotals } from './traffic.ts'
 import { clusterUpstreams } from './upstream-reports.ts'
@@ -109,7 +109,7 @@ function absentNodes({
   for (const { health } of responses.values())
     for (const node of health?.downPeers ?? []) add(node, 'dead', rollCall?.unnamed !== 0)
   // The local member list overrides the peers' reports.
-  for (const peer of peers)
+  for (const peer of peers.toSorted((a, b) => a.sinceMs - b.sinceMs))
     if (!isReachable(peer.state)) add(peer.record, peer.state, isDown(peer, nowMs, rollCall))
   for (const node of stillMissing(rollCall, peers)) {
     const known = byName.get(node.name) ?? {
@@ -143,15 +143,20 @@ function unknown(unknownReason: NonNullable<HealthFindings['unknownReason']>): H
 
 /** Adds the nodes' own description of a failed peer. All viewers choose the same one. */
 function withSymptoms(nodes: readonly NodeHealthView[], loads: readonly (NodeLoad | undefined)[]) {
-  const messages = loads
+  const reports = loads
     .flatMap((load) => load?.health?.problems.filter(({ code }) => code === 'PEER_DOWN') ?? [])
-    .flatMap((first) => [first, ...(first.further ?? [])].map(({ message }) => message))
-    .filter((message) => !message.endsWith(cutMark))
-    .sort()
-  const bySubject = Map.groupBy(messages, (message) => message.split(' ', 1)[0])
+    .flatMap((first) => [first, ...(first.further ?? [])])
+    .filter(({ message }) => !message.endsWith(cutMark))
+    .sort((a, b) => (a.message < b.message ? -1 : 1))
   return nodes.map((node) => {
-    const symptom = node.unknownReason === 'down' ? bySubject.get(node.name)?.[0] : undefined
-    return symptom === undefined ? node : { ...node, symptom }
+    if (node.unknownReason !== 'down') return node
+    // Versions up to 0.13.0 give no ID, so their report may be about an earlier machine with this name.
+    const report =
+      reports.find(({ peerId }) => peerId === node.peerId) ??
+      reports.find(({ peerId, message }) => peerId === undefined && message.startsWith(`${node.name} `))
+    if (report === undefined) return node
+    const finding = findingOf('PEER_DOWN', report, problemCatalog.PEER_DOWN.fixOn(node.name))
+    return { ...node, symptom: report.message, finding }
   })
 }
 

@@ -3,8 +3,10 @@
 import type { NodeHealthView, UpstreamView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import type { ReadyView, StatusView } from '../../base/core/ops-view.ts'
+import { problemSummaries } from '../../base/core/problem-summaries.ts'
 import {
   capitalized,
+  causeSeparator,
   fixIndexOf,
   type Problem,
   type ProblemCode,
@@ -16,7 +18,10 @@ import {
 import type { Field, FieldWriter } from '../../base/core/wire.ts'
 import { maxPullsSizeBytes } from './pull-codec.ts'
 
-export interface Occurrence extends Pick<Problem, 'message' | 'registry' | 'images'> {
+/** Older nodes read only the message, so the other texts travel as positions in it. */
+export interface Occurrence extends Pick<Problem, 'message' | 'registry' | 'images' | 'pods' | 'peerId'> {
+  /** Where the cause begins, after the occurrence's own summary. Absent if it has none or is truncated, and up to 0.13.0. */
+  readonly causeIndex?: number
   /** Where the message's own fix begins. Absent if it has none or is truncated, and up to 0.11.0. */
   readonly fixIndex?: number
 }
@@ -39,6 +44,10 @@ const field = {
   registry: 6,
   image: 7,
   further: 8,
+  causeIndex: 9,
+  /** `NAMESPACE/NAME` */
+  pod: 10,
+  peerId: 11,
 } as const
 const maxOccurrences = 32
 /** Ends a truncated text, in every version. */
@@ -64,10 +73,25 @@ export function summarizeProblems(
 }
 
 function occurrenceOf(found: Problem): Occurrence {
-  const { message, registry, images } = found
+  const { message, summary } = found
+  const start = summary + causeSeparator
   const fixIndex = fixIndexOf(found)
-  return { message, ...(fixIndex && { fixIndex }), ...(registry && { registry }), ...(images && { images }) }
+  return {
+    message,
+    ...(message.startsWith(start) && { causeIndex: start.length }),
+    ...(fixIndex && { fixIndex }),
+    ...subjectsOf(found),
+  }
 }
+
+const subjectsOf = ({ registry, images, pods, peerId }: Occurrence) => ({
+  ...(registry && { registry }),
+  ...(images && { images }),
+  ...(pods && { pods }),
+  ...(peerId && { peerId }),
+})
+
+const podTexts = ({ pods = [] }: Occurrence) => pods.map(({ namespace, name }) => `${namespace}/${name}`)
 
 /** Keeps only the first occurrence, and of a long one only the start of its message. */
 export function shortenedProblem(
@@ -75,7 +99,7 @@ export function shortenedProblem(
   maxLength: number,
 ): ProblemSummary {
   const { code, severity, count, message, images = [] } = first
-  if (Math.max(message.length, images.join().length) <= maxLength) return first
+  if (Math.max(message.length, images.join().length, podTexts(first).join().length) <= maxLength) return first
   return { code, severity, count, message: message.slice(0, maxLength) + cutMark }
 }
 
@@ -85,19 +109,21 @@ export function writeProblem(writer: FieldWriter, summary: ProblemSummary): void
   writer.messages(field.further, summary.further ?? [], writeOccurrence)
 }
 
-function writeOccurrence(
-  writer: FieldWriter,
-  { message, fixIndex, registry, images = [] }: Occurrence,
-): void {
-  writer.string(field.message, message).uint(field.fixIndex, fixIndex)
+function writeOccurrence(writer: FieldWriter, occurrence: Occurrence): void {
+  const { message, causeIndex, fixIndex, registry, images = [], peerId } = occurrence
+  writer.string(field.message, message).uint(field.causeIndex, causeIndex).uint(field.fixIndex, fixIndex)
   writer.string(field.registry, registry).strings(field.image, images)
+  writer.strings(field.pod, podTexts(occurrence)).string(field.peerId, peerId)
 }
 
 interface OccurrenceFields {
   message: string
+  causeIndex?: number
   fixIndex?: number
   registry?: string
   images?: string[]
+  pods?: { namespace: string; name: string }[]
+  peerId?: string
 }
 
 /** @throws StarlingError WIRE_MALFORMED */
@@ -122,10 +148,16 @@ export function readProblem(entry: Field): ProblemSummary {
 function readOccurrenceField(part: Field, into: OccurrenceFields): void {
   if (part.number === field.message) into.message = part.string(maxPullsSizeBytes)
   else if (part.number === field.fixIndex) into.fixIndex = part.uint()
+  else if (part.number === field.causeIndex) into.causeIndex = part.uint()
+  else if (part.number === field.peerId) into.peerId = part.string()
   else if (part.number === field.registry) into.registry = part.string()
   else if (part.number === field.image) {
     into.images ??= []
     into.images.push(part.string())
+  } else if (part.number === field.pod) {
+    const [namespace = '', name = ''] = part.string().split('/')
+    into.pods ??= []
+    into.pods.push({ namespace, name })
   }
 }
 
@@ -138,20 +170,36 @@ interface Reporter {
 /** Versions up to 0.11.0 do not mark a message's own fix, so the general one might contradict it. */
 const marksFixes = (version: string) => !/^0\.(?:\d|1[01])\./.test(version)
 
+/** The summary, cause and fix of an occurrence. A newer node may report a code that this version does not define. */
+export function findingOf(
+  code: string,
+  { message, causeIndex = 0, fixIndex }: Occurrence,
+  generalFix: string,
+) {
+  return {
+    summary: causeIndex
+      ? message.slice(0, causeIndex - causeSeparator.length)
+      : (problemSummaries[code as ProblemCode] ?? 'a newer version reports a problem'),
+    cause: message.slice(causeIndex, fixIndex && fixIndex - '; '.length),
+    fix: fixIndex ? capitalized(message.slice(fixIndex)) : generalFix,
+  }
+}
+
 /** The entry for `NodeHealthView.problems`. */
 export function problemView(summary: ProblemSummary, reporter: Reporter): NodeHealthView['problems'][number] {
   const { code, severity, count, further = [] } = summary
   const { name, version, upstreams } = reporter
   const statusFix = `On ${name}, run ${advice.command('status', name)}`
   const generalFix = marksFixes(version) ? problemCatalog[code as ProblemCode]?.fixOn(name) : undefined
-  const viewOf = ({ fixIndex, message, registry, images }: Occurrence) => ({
-    message,
-    fix: fixIndex ? capitalized(message.slice(fixIndex)) : (generalFix ?? statusFix),
-    ...(registry && { registry }),
-    ...(images && { images }),
+  const viewOf = (one: Occurrence, fix = generalFix ?? statusFix) => ({
+    message: one.message,
+    ...findingOf(code, one, fix),
+    ...subjectsOf(one),
   })
   const isCut = summary.message.endsWith(cutMark)
-  const first = isCut ? { message: "the node's report omits the details", fix: statusFix } : viewOf(summary)
+  const first = isCut
+    ? viewOf({ message: "the node's report omits the details" }, statusFix)
+    : viewOf(summary)
   // The list of registries has the facts that a shortened report omits here.
   const down = upstreams.filter(({ state }) => state === 'down')
   if (code === 'REGISTRY_UNREACHABLE' && further.length === 0 && down[0] && count === down.length)
@@ -162,7 +210,7 @@ export function problemView(summary: ProblemSummary, reporter: Reporter): NodeHe
     severity,
     count,
     ...first,
-    ...(further.length > 0 && { further: further.map(viewOf) }),
+    ...(further.length > 0 && { further: further.map((one) => viewOf(one)) }),
     ...(omitted > 0 && { omitted }),
   }
 }

@@ -15,6 +15,7 @@ const field = {
   servedPrivate: 6,
   failing: 7,
   failsForContainerd: 8,
+  mayNeedProxy: 9,
 } as const
 /** Lists are truncated like the report's texts, with these lengths per entry. */
 const entryLength = { failure: 8, other: 32, pull: 64 }
@@ -42,13 +43,14 @@ export function writeUpstream(writer: FieldWriter, view: UpstreamView): void {
   if (view.since) writer.uint(field.sinceSeconds, Math.floor(Date.parse(view.since) / 1000))
   writer.string(field.reason, view.reason).strings(field.failing, view.failingPulls)
   writer.uint(field.served, view.servedPulls).uint(field.servedPrivate, view.servedPrivatePulls)
-  writer.bool(field.failsForContainerd, view.failsForContainerd)
+  writer.bool(field.failsForContainerd, view.failsForContainerd).bool(field.mayNeedProxy, view.mayNeedProxy)
 }
 
 /** @throws StarlingError WIRE_MALFORMED */
 export function readUpstream(entry: Field): UpstreamView {
   const view = { registry: '', state: 0, servedPulls: 0, servedPrivatePulls: 0, failingPulls: [] as string[] }
-  const optional: { since?: string; reason?: string; failsForContainerd?: boolean } = {}
+  const optional: { since?: string; reason?: string; failsForContainerd?: boolean; mayNeedProxy?: boolean } =
+    {}
   entry.fields(maxPullsSizeBytes, (part) => {
     if (part.number === field.registry) view.registry = part.string()
     else if (part.number === field.state) view.state = part.uint()
@@ -58,6 +60,7 @@ export function readUpstream(entry: Field): UpstreamView {
     else if (part.number === field.served) view.servedPulls = part.uint()
     else if (part.number === field.servedPrivate) view.servedPrivatePulls = part.uint()
     else if (part.number === field.failsForContainerd) optional.failsForContainerd = part.bool()
+    else if (part.number === field.mayNeedProxy) optional.mayNeedProxy = part.bool()
     else if (part.number === field.failing) view.failingPulls.push(part.string())
   })
   return { ...view, ...optional, state: upstreamStates[view.state] ?? 'unknown' }
@@ -90,6 +93,7 @@ export function clusterUpstreams(reports: readonly NodeReport[]): ClusterUpstrea
         ...(since && { since }),
         ...(reason && { reason }),
         ...(confirmed.length > 0 && { failsForContainerd: true }),
+        ...(confirmed.length === 0 && worst.some((one) => one.mayNeedProxy) && { mayNeedProxy: true }),
         servedPulls: counting.reduce((sum, one) => sum + one.servedPulls, 0),
         servedPrivatePulls: counting.reduce((sum, one) => sum + one.servedPrivatePulls, 0),
         failingPulls: [...new Set(all.flatMap((one) => one.failingPulls))].sort(),

@@ -144,7 +144,11 @@ export class FailedPulls {
     const problemOf = (failures: typeof diagnosed, reason: string, fix: string): Problem => {
       const images = namesOf(failures)
       return {
-        ...problem('PULL_FAILING', `containerd cannot pull ${someOf(images, 3)}: ${reason}`, fix),
+        ...problem(
+          'PULL_FAILING',
+          { summary: `containerd cannot pull ${someOf(images, 3)}`, cause: reason },
+          fix,
+        ),
         images,
       }
     }

@@ -1,5 +1,6 @@
+import { advice } from '../../base/core/advice.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
-import { type Problem, type ProblemCode, problem, problemsOf } from '../../base/core/problems.ts'
+import { type Problem, type ProblemCode, problem } from '../../base/core/problems.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { type ConnectionFailure, ownIdentity } from '../../cluster/network/connection-failures.ts'
 import {
@@ -59,15 +60,12 @@ function connectionLines(contacts: Contacts): Problem[] {
     // A local rejection has a precise reason, so it ranks above a connection that the peer closed.
     const lines = all.flatMap((failure) => refusalLine(who, failure, member !== undefined, isJoined) ?? [])
     const [line] = lines.sort((a, b) => a.rank - b.rank)
-    if (line !== undefined) refusals.set(host, problem(line.code, line.text))
+    if (line !== undefined) refusals.set(host, line.problem)
   }
   const missing = others
-    .filter((member) => isDown(member, nowMs))
+    .filter((member) => isDown(member, nowMs) && !isReplaced(member, members))
     .filter((member) => !hostsOf(member).some((host) => refusals.has(host)))
-  const lines = [
-    ...shortened([...refusals.values()]),
-    ...problemsOf('PEER_DOWN', ...missingLines(missing, contacts)),
-  ]
+  const lines = [...shortened([...refusals.values()]), ...downProblems(missing, contacts)]
   const isOnlyNode = rollCall?.expected === 1 && rollCall.missing.length === 0
   if (live.size > 0 || lines.length > 0 || isOnlyNode) return lines
   // Without `bootstrap`, a node dials cached peers, some of which may have left on purpose.
@@ -75,9 +73,14 @@ function connectionLines(contacts: Contacts): Problem[] {
   const connectFailures = connectionFailures.filter(
     (failure) => isConnectFailure(failure) && (asked.length > 0 || !left.has(failure.host)),
   )
-  return asked.length > 0 || connectFailures.length > 0
-    ? problemsOf('NO_PEERS', ...aloneLines(connectFailures, asked))
-    : []
+  return asked.length > 0 || connectFailures.length > 0 ? aloneProblems(connectFailures, asked) : []
+}
+
+/** A reinstalled machine keeps its name, but has a new identity. */
+function isReplaced({ record, sinceMs }: Member, members: readonly Member[]): boolean {
+  return members.some(
+    (other) => other.record.name === record.name && (isReachable(other.state) || other.sinceMs > sinceMs),
+  )
 }
 
 /** Whether an outbound TCP connection failed to open. */
@@ -114,9 +117,13 @@ function shortened(refusals: readonly Problem[]): readonly Problem[] {
 
 interface Ranked {
   readonly rank: number
-  readonly code: ProblemCode
-  readonly text: string
+  readonly problem: Problem
 }
+
+const ranked = (rank: number, code: ProblemCode, cause: string, fix: string): Ranked => ({
+  rank,
+  problem: problem(code, cause, fix),
+})
 
 /** Returns undefined for a failure that is not a rejection or not worth reporting. */
 function refusalLine(
@@ -126,55 +133,34 @@ function refusalLine(
   isJoined: boolean,
 ): Ranked | undefined {
   if (reason === ownIdentity)
-    return {
-      rank: 0,
-      code: 'NODE_CLONED',
-      text: `${who} has a copy of the keys of this node: set a unique node.name`,
-    }
+    return ranked(0, 'NODE_CLONED', `${who} has a copy of the keys of this node`, 'set a unique node.name')
   const isRepeated = times >= minFailures
   const isKnown = isMember || direction === 'outbound' || isRepeated
   if (!isKnown || reason === 'revoked' || peerReason === 'revoked') return undefined
+  const samePsk = 'use the same psk file on both nodes'
   if (gate === 'psk' && reason === 'wrong-key') {
-    const remedy = isJoined
-      ? `it was revoked or cannot reach a server; see its status`
-      : 'use the same psk file on both nodes'
-    return {
-      rank: 0,
-      code: 'PEER_PSK_MISMATCH',
-      text: `${who} has another PSK and is refused here: ${remedy}`,
-    }
+    const fix = isJoined ? 'see its status, because it was revoked or cannot reach a server' : samePsk
+    return ranked(0, 'PEER_PSK_MISMATCH', `${who} has another PSK and is refused here`, fix)
   }
   if (gate === 'psk' && reason === 'closed' && direction === 'outbound' && isRepeated) {
-    const remedy = isJoined
-      ? 'one of the two nodes cannot reach a server'
-      : 'use the same psk file on both nodes'
-    const text = `${who} closes the connection during the PSK handshake, probably because its PSK differs (its status confirms that); ${remedy}`
-    return { rank: 2, code: 'PEER_PSK_MISMATCH', text }
+    const cause = `${who} closes the connection during the PSK handshake, probably because its PSK differs (its status confirms that)`
+    return ranked(2, 'PEER_PSK_MISMATCH', cause, isJoined ? 'check that both nodes reach a server' : samePsk)
   }
   if (gate === 'psk' && reason === 'silent' && direction === 'outbound') {
-    return {
-      rank: 3,
-      code: 'PEER_DOWN',
-      text: `${who} accepts connections but does not respond: check whether another program uses its p2p port`,
-    }
+    const cause = `${who} accepts connections but does not respond`
+    return ranked(3, 'PEER_DOWN', cause, 'check whether another program uses its p2p port')
   }
   if (suggestsMtuProblem({ gate, reason, detail }) && (isRepeated || !isMember)) {
-    const text = `${who} responds, but large packets are lost: set the interfaces of both machines to the MTU of the network between them`
-    return { rank: 2, code: 'PEER_MTU_MISMATCH', text }
+    const fix = 'set the interfaces of both machines to the MTU of the network between them'
+    return ranked(2, 'PEER_MTU_MISMATCH', `${who} responds, but large packets are lost`, fix)
   }
   if (gate !== 'certificate' || reason === 'silent' || reason === 'closed') return undefined
   if (reason === 'refused-by-peer') {
-    return {
-      rank: 1,
-      code: 'PEER_CERTIFICATE_REJECTED',
-      text: `${who} refuses the certificate of this node (${peerReason}): ${remedyOf(peerReason, 'this node')}`,
-    }
+    const cause = `${who} refuses the certificate of this node (${peerReason})`
+    return ranked(1, 'PEER_CERTIFICATE_REJECTED', cause, remedyOf(peerReason, 'this node'))
   }
-  return {
-    rank: 0,
-    code: 'PEER_CERTIFICATE_REJECTED',
-    text: `${who} is refused here: ${detail}; ${remedyOf(reason, 'that node')}`,
-  }
+  const cause = `${who} is refused here: ${detail}`
+  return ranked(0, 'PEER_CERTIFICATE_REJECTED', cause, remedyOf(reason, 'that node'))
 }
 
 /** Returns the fix for a rejected certificate that belongs to `whose`. */
@@ -185,16 +171,16 @@ function remedyOf(reason: string, whose: string): string {
     case 'not-yet-valid':
       return 'synchronize both clocks with NTP'
     case 'untrusted':
-      return 'both need certificates of the same server CA'
+      return 'give both nodes certificates of the same server CA'
     default:
       return `generate new trust files for ${whose}`
   }
 }
 
-function missingLines(
+function downProblems(
   missing: readonly Member[],
   { connectionFailures, lastSeenAgoMs, nowMs }: Contacts,
-): string[] {
+): Problem[] {
   const sorted = missing
     .map((member) => ({ member, sinceMs: Math.min(member.sinceMs, nowMs - (lastSeenAgoMs(member) ?? 0)) }))
     .sort((a, b) => b.sinceMs - a.sinceMs)
@@ -203,18 +189,33 @@ function missingLines(
     const isRefused = connectionFailures.some(
       ({ host, gate, reason }) => gate === 'connect' && reason === 'ECONNREFUSED' && hosts.includes(host),
     )
-    const what =
-      member.state === 'stalled'
-        ? 'its process hangs or gets no CPU time: check its log'
-        : isRefused
-          ? 'its machine is up, but Starling is not running there: start it'
-          : 'check that its machine is up and that Starling is running'
-    return `${member.record.name} has not responded since ${timeText(sinceMs, nowMs)}: ${what}`
+    const { name, peerId } = member.record
+    const [cause, fix] = silenceOf(member, isRefused)
+    const summary = `${name} has not responded since ${timeText(sinceMs, nowMs)}`
+    return { ...problem('PEER_DOWN', { summary, cause }, fix), peerId }
   })
   const rest = sorted.slice(maxLines).map(({ member }) => member.record.name)
   return rest.length === 0
     ? lines
-    : [...lines, `${rest.length} more nodes are unresponsive: ${someOf(rest, 3)}`]
+    : [...lines, problem('PEER_DOWN', `${rest.length} more nodes are unresponsive: ${someOf(rest, 3)}`)]
+}
+
+/** The cause and the fix for a member that does not respond. */
+function silenceOf({ state, record: { name } }: Member, isRefused: boolean): [string, string] {
+  const log = advice.either({ pod: `the log of Starling's pod on ${name}`, host: 'its log' })
+  if (state === 'stalled') return ['its process hangs or gets no CPU time', `check ${log}`]
+  if (isRefused)
+    return [
+      'its machine is up, but Starling is not running there',
+      advice.either({ pod: `check ${log}`, host: 'start it' }),
+    ]
+  return [
+    'its machine is off or cut off from the network',
+    advice.either({
+      pod: `start the machine or restore its network; if it is gone for good, run kubectl delete node ${name}`,
+      host: 'check that its machine is up and that Starling is running',
+    }),
+  ]
 }
 
 /** Formats a time as `21:04:10 UTC`, with the date unless it is today. */
@@ -224,23 +225,22 @@ function timeText(atMs: number, nowMs: number): string {
 }
 
 /** Describes the failed connections of a node that has found no peer. */
-function aloneLines(failed: readonly ConnectionFailure[], asked: readonly string[]): string[] {
+function aloneProblems(failed: readonly ConnectionFailure[], asked: readonly string[]): Problem[] {
   if (failed.length === 0) {
     const isNamed = asked.every((address) => /[g-z]/i.test(address))
-    const hint = isNamed ? ': check that these names resolve to other nodes' : ''
-    return [`no peer has responded yet; tried ${someOf(asked, 3)}${hint}`]
+    const fix = isNamed ? 'check that these names resolve to other nodes' : undefined
+    return [problem('NO_PEERS', `no peer has responded yet; tried ${someOf(asked, 3)}`, fix)]
   }
   const [refused, silent] = [true, false].map((wanted) =>
     failed.filter(({ reason }) => (reason === 'ECONNREFUSED') === wanted).map(({ address }) => address),
   ) as [string[], string[]]
+  const alone = (cause: string, fix: string) =>
+    problem('NO_PEERS', { summary: 'no peer responds', cause }, fix)
+  const firewall = 'check that these machines are up, and allow this port for TCP and UDP in the firewall'
   return [
     ...(refused.length === 0
       ? []
-      : [`no peer responds: ${someOf(refused, 3)} refuses connections; start Starling there`]),
-    ...(silent.length === 0
-      ? []
-      : [
-          `no peer responds: cannot connect to ${someOf(silent, 3)}; check that these machines are up, and allow this port for TCP and UDP in the firewall`,
-        ]),
+      : [alone(`${someOf(refused, 3)} refuses connections`, 'start Starling there')]),
+    ...(silent.length === 0 ? [] : [alone(`cannot connect to ${someOf(silent, 3)}`, firewall)]),
   ]
 }

@@ -7,6 +7,7 @@ import type { NodeConfig } from '../../base/core/config.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import { type PrivateProblem, privateProblemCodes } from '../../base/core/private-problem.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
+import { withoutProxyHint } from '../../base/core/proxy-hint.ts'
 import { resolveConfig, unrestrictedAccess } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { ImageAccessService } from '../../mirror/access/service.ts'
@@ -70,7 +71,7 @@ function obstructedProblems(unverified: Unverified, upstreams: readonly Upstream
   const example = unverified.find(({ isUpForContainerd }) => isUpForContainerd) ?? unverified[0]
   if (example === undefined) return []
   const names = someOf(unverified.map(({ registry }) => registry))
-  const cause = example.problem === undefined ? '' : ` (${example.problem.replace(/;.*/, '')})`
+  const cause = example.problem === undefined ? '' : ` (${withoutProxyHint(example.problem)})`
   const condition = example.isUpForContainerd
     ? `containerd reaches ${example.registry}, so`
     : 'unless this is an outage,'

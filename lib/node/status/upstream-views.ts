@@ -1,6 +1,7 @@
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import type { UpstreamView } from '../../base/core/activity-view.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
+import { proxyHint, withoutProxyHint } from '../../base/core/proxy-hint.ts'
 import type { StatusSources } from './status-sources.ts'
 
 /** The registries of the cluster's images, and any other that this node has requested recently. */
@@ -17,11 +18,13 @@ export function upstreamViews({
     .list()
     .filter(({ state, servedPulls }) => state !== 'unknown' || servedPulls > 0)
     .map((view) => {
-      const { registry, state, since = '', reason = '' } = view
-      const hasFailed = silent.has(registry) || failures?.hasFailedSince(registry, Date.parse(since))
-      if (state !== 'down' || !hasFailed) return view
-      // The rest of the reason is advice on Starling's own proxy.
-      return { ...view, reason: reason.replace(/;.*/, ''), failsForContainerd: true }
+      const { registry, state, since = '' } = view
+      if (view.reason === undefined) return view
+      const reason = withoutProxyHint(view.reason)
+      if (state !== 'down') return { ...view, reason }
+      if (silent.has(registry) || failures?.hasFailedSince(registry, Date.parse(since)))
+        return { ...view, reason, failsForContainerd: true }
+      return { ...view, reason, ...(reason !== view.reason && { mayNeedProxy: true }) }
     })
   const others = (network?.catalog.summaries() ?? [])
     .filter(({ registry, digests }) => digests > 0 && !known.some((one) => one.registry === registry))
@@ -33,14 +36,14 @@ export function upstreamViews({
 }
 
 export function upstreamProblems(upstreams: readonly UpstreamView[]): Problem[] {
-  return upstreams.flatMap(({ registry, state, reason }) => {
-    const finding = `${registry} is unavailable from here, so a pull needs an image that is listed as available offline: ${reason}`
-    if (state === 'down') return { ...problem('REGISTRY_UNREACHABLE', finding), registry }
+  return upstreams.flatMap(({ registry, state, reason: cause = '', mayNeedProxy }) => {
+    if (state === 'down') {
+      const summary = `${registry} is unavailable from here, so a pull needs an image that is listed as available offline`
+      const fix = mayNeedProxy ? `check the registry and the network; ${proxyHint}` : undefined
+      return { ...problem('REGISTRY_UNREACHABLE', { summary, cause }, fix), registry }
+    }
     if (state !== 'containerd-only') return []
-    return problem(
-      'REGISTRY_UNREACHABLE',
-      `${registry} responds to containerd, but Starling's own requests fail: ${reason?.replace(/;.*/, '')}`,
-      obstructionAdvice(reason),
-    )
+    const summary = `${registry} responds to containerd, but Starling's own requests fail`
+    return problem('REGISTRY_UNREACHABLE', { summary, cause }, obstructionAdvice(cause))
   })
 }

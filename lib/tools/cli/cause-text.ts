@@ -10,6 +10,7 @@ const maxImages = 10
 const plain = (text: string) => text.replaceAll('\u00a0', ' ')
 const indented = (lines: readonly string[]) => lines.map((line) => `  ${line}`)
 const nodesLine = (nodes: readonly string[]) => (nodes.length > 0 ? [`Nodes: ${listSome(nodes)}`] : [])
+export const podsLine = (pods: readonly string[]) => (pods.length > 0 ? [`Pods: ${listSome(pods)}`] : [])
 
 /** Counts the registries that are down and the failing images. Empty if there are none. */
 export function incidentLine(cluster: ClusterHealthView): string[] {
@@ -25,9 +26,9 @@ export function causeLines(cluster: ClusterHealthView): string[] {
         ...details,
         ...nodesLine(nodes),
         ...fixes.map((fix) => `Fix: ${fix}`),
-        ...failures.flatMap(({ images, nodes, reason, fix }) => [
+        ...failures.flatMap(({ images, pods, nodes, reason, fix }) => [
           ...imageLines(images),
-          ...indented([`Reason: ${reason}`, ...nodesLine(nodes), `Fix: ${fix}`]),
+          ...indented([...podsLine(pods), `Reason: ${reason}`, ...nodesLine(nodes), `Fix: ${fix}`]),
         ]),
       ]),
     ])

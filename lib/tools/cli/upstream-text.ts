@@ -1,5 +1,5 @@
 import type { ClusterUpstreamView, UpstreamView } from '../../base/core/activity-view.ts'
-import { reasonOf, stateLabels } from '../../node/ops/page/upstream-words.js'
+import { stateLabels, stateNote } from '../../node/ops/page/upstream-words.js'
 import { listSome } from './output.ts'
 
 /** Describes each registry in use, for one node or for the cluster. */
@@ -18,9 +18,9 @@ export function upstreamLines(
       failingPulls,
     } = view
     const where = nodes.length > 0 ? ` on ${listSome(nodes)}` : ''
-    const when = since === undefined ? ` (${reasonOf(view)})` : ` since ${since.replace(/\.\d+/, '')}`
+    const when = since === undefined ? ` (${stateNote(view)})` : ` since ${since.replace(/\.\d+/, '')}`
     const details = [
-      view.reason && `reason: ${reasonOf(view)}`,
+      view.reason && `reason: ${stateNote(view)}`,
       state !== 'up' && upNodes > 0 && `nodes that last saw it up: ${upNodes}`,
       servedPulls > 0 &&
         `pulls served ${state === 'down' ? 'without it' : 'in recent outages'}: ${servedPulls}, of which ${servedPrivatePulls} private`,

@@ -39,7 +39,7 @@ describe('an outage', () => {
   it('suggests a proxy only until containerd has failed on any node', () => {
     const { health } = outageLoad([])
     const reports = [false, true].map((failsForContainerd) =>
-      loadWith([], [{ ...health!.upstreams![0]!, reason: 'refused; set HTTPS_PROXY', failsForContainerd }]),
+      loadWith([], [{ ...health!.upstreams![0]!, mayNeedProxy: !failsForContainerd, failsForContainerd }]),
     )
     assert.match(clusterText(clusterWith(reports.slice(0, 1))), /HTTPS_PROXY/)
     assert.doesNotMatch(clusterText(clusterWith(reports)), /HTTPS_PROXY/)
@@ -101,13 +101,14 @@ describe('a report that was shortened for a datagram', () => {
 
 describe('other problems', () => {
   it('come after a node that is down, which has the description of its peers', () => {
-    const down = problem('PEER_DOWN', 'node-2 has not responded since noon: start it')
+    const finding = { summary: 'node-2 has not responded since noon', cause: 'it is off' }
+    const down = { ...problem('PEER_DOWN', finding, 'start it'), peerId: fakeMember('node-2').record.peerId }
     const own = loadWith([problem('DISK_LOW', 'low'), down])
     assert.partialDeepStrictEqual(causes(fakeClusterHealth({ 'node-2': 'dead' }, { own })), [
       {
         code: 'PEER_DOWN',
         severity: 'error',
-        details: ['node-2 has not responded since noon'],
+        details: ['node-2 has not responded since noon: it is off'],
         fixes: ['Start it'],
       },
       { code: 'DISK_LOW' },
@@ -141,14 +142,18 @@ describe('other problems', () => {
   })
 
   it('state each explanation once, and each summary with its own nodes', () => {
-    const messages = [
-      'one: outage (dns: no name)',
-      'two: outage (dns: no name)',
-      'two: outage (dns: no name)',
-      'three: denied',
+    const findings = [
+      { summary: 'one', cause: 'outage (dns: no name)' },
+      { summary: 'two', cause: 'outage (dns: no name)' },
+      { summary: 'two', cause: 'outage (dns: no name)' },
+      { summary: 'three', cause: 'denied' },
     ]
-    const cluster = clusterWith(messages.map((message) => loadWith([problem('IMPORT_FAILED', message)])))
-    const words = (text: string) => text.match(/node-\d|\b(?:one|two|three|outage|denied)/g)?.join(' ')
+    const cluster = clusterWith(findings.map((finding) => loadWith([problem('IMPORT_FAILED', finding)])))
+    const words = (text: string) =>
+      text
+        .match(/node-\d|\b(?:one|two|three|outage|denied)/gi)
+        ?.join(' ')
+        .toLowerCase()
     assert.deepEqual(
       causes(cluster).map(({ nodes, title, details }) => [nodes.join(' '), words(`${title} ${details}`)]),
       [
@@ -159,8 +164,32 @@ describe('other problems', () => {
   })
 
   it('have a limited number of explanations', () => {
-    const { groups, others } = groupProblems([0, 0, 1, 2, 3, 4, 5].map((rest) => ({ message: `a: ${rest}` })))
-    assert.deepEqual([groups.map(({ all }) => all.length), others.length], [[2, 1, 1, 1, 1], 1])
+    const { groups, others } = groupProblems(
+      [0, 0, 1, 2, 3, 4, 5].map((index) => ({ summary: `${index}`, cause: `${index}` })),
+    )
+    assert.deepEqual([groups.map(({ length }) => length), others.length], [[2, 1, 1, 1, 1], 1])
+  })
+
+  it('keep their summary, cause, fix and pods between nodes, whatever punctuation they contain', () => {
+    const pods = [{ namespace: 'shop', name: 'web-0' }]
+    const sent = [
+      { ...problem('PULL_FAILING', { summary: 'a: b; (c', cause: 'd; e: f' }, 'g: h; i'), pods },
+      problem('DISK_LOW', 'j: k; l', 'm'),
+    ]
+    const [node] = clusterWith([fakeLoad(), inDatagram(loadWith(sent))]).nodes
+    assert.partialDeepStrictEqual(node?.problems, sent)
+  })
+
+  it('appear with their text and fix if a node up to 0.13.0 reports them, or a newer one with its own code', () => {
+    const { health, ...load } = fakeLoad()
+    const common = { severity: 'warning', count: 1, message: 'a: b; do c', fixIndex: 6 } as const
+    const problems = ['DISK_LOW', 'FUTURE'].map((code) => ({ code, ...common }))
+    assert.deepEqual(
+      causes(clusterWith([inDatagram({ ...load, health: { ...health!, problems } })])).map(
+        ({ code, details, fixes }) => [code, details, fixes],
+      ),
+      problems.map(({ code }) => [code, ['a: b'], ['Do c']]),
+    )
   })
 
   it("get no general fix from a version that does not mark a message's own", () => {

@@ -158,7 +158,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         ],
       },
       [
-        /^PEER_CERTIFICATE_REJECTED 10\.0\.0\.9 .*\(expired\): renew/,
+        /^PEER_CERTIFICATE_REJECTED 10\.0\.0\.9 .*\(expired\); renew/,
         /^PEER_CERTIFICATE_REJECTED 10\.0\.0\.8 .*"CN=b".*server CA/,
       ],
     ],
@@ -239,7 +239,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
     [
       'report bootstrap names that may not resolve',
       { asked: ['starling.example:5001'] },
-      [/^NO_PEERS .*starling\.example:5001: .*resolve/],
+      [/^NO_PEERS .*starling\.example:5001; .*resolve/],
     ],
   ]
 

@@ -1,4 +1,4 @@
-import { problemSubjects, severities } from '../problems.ts'
+import { problemParts, severities } from '../problems.ts'
 import { memberState, prefetchStates } from './enums.ts'
 import { choice, flag, list, nullable, number, object, optional, text, time } from './shape.ts'
 import { clusterUpstream } from './upstream.ts'
@@ -31,6 +31,8 @@ export const nodeHealth = object(
     unknownReason: optional(choice('down', 'no-response', 'unsupported')),
     /** For a node that is down: its peers' observation, and the next step. */
     symptom: optional(text),
+    /** The same in separate fields. Absent up to 0.13.0. */
+    finding: optional(object({ summary: text, cause: text, fix: text })),
     /** Identifies the chart values that the node has loaded. Absent without the chart, and up to 0.6.0. */
     configRevision: optional(text),
     /** The space of its kept copies. Absent without `keep` and `keepUsed`, and up to 0.8.0. */
@@ -48,9 +50,9 @@ export const nodeHealth = object(
         /** Describes the first occurrence, unless all are omitted. */
         message: text,
         fix: text,
-        ...problemSubjects,
+        ...problemParts,
         /** The other occurrences. */
-        further: optional(list(object({ message: text, fix: text, ...problemSubjects }))),
+        further: optional(list(object({ message: text, fix: text, ...problemParts }))),
         /** The number of occurrences that the report of an older or unresponsive node does not describe, or that exceed 32. */
         omitted: optional(number),
       }),

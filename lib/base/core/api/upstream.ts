@@ -13,6 +13,8 @@ const fields = {
   reason: optional(text),
   /** With `down`: containerd has failed there too, so Starling's own proxy is not the cause. Absent up to 0.12.0. */
   failsForContainerd: optional(flag),
+  /** With `down`: Starling connects directly, so it may only lack containerd's proxy. Up to 0.13.0, `reason` states that. */
+  mayNeedProxy: optional(flag),
   /** The pulls that the cluster has served because the registry failed, or while it was down. A node counts from the start of the last outage. */
   servedPulls: number,
   /** The private images among them, whose pull secrets were not checked. */

@@ -2,6 +2,7 @@
 
 import { advice } from '../../../base/core/advice.ts'
 import type { Obstacle } from '../../../base/core/lookup.ts'
+import { withoutProxyHint } from '../../../base/core/proxy-hint.ts'
 import type { TagCheck } from '../../../base/core/tag-check.ts'
 
 export type FailureFacts = {
@@ -113,8 +114,7 @@ function withRegistry({ registry, check, isHeld, obstacle }: NameFacts): Explana
       }
     default:
       return {
-        // The rest is advice on Starling's own settings.
-        reason: `containerd has failed at ${registry}, and so has Starling (${check.problem.replace(/;.*/, '')})`,
+        reason: `containerd has failed at ${registry}, and so has Starling (${withoutProxyHint(check.problem)})`,
         fix: obstacle?.ifBroken === undefined ? eventsFix() : `repair the registry, or ${obstacle.ifBroken}`,
       }
   }

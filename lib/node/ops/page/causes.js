@@ -1,15 +1,16 @@
 // The dashboard and `starling status --cluster` both show one entry for each cause, with this module.
 
-import { endOfWhat, fixesOf, groupProblems, restOf, withoutColon, withoutOwnFix } from './problem-groups.js'
-import { reasonOf } from './upstream-words.js'
+import { groupProblems, podsOf, withFinding } from './problem-groups.js'
 import { counted, someOf } from './words.js'
 
 /** @import { ClusterHealthView, ClusterUpstreamView, NodeHealthView } from '../../../base/core/activity-view.ts' */
 /** @import { StatusView } from '../../../base/core/ops-view.ts' */
+/** @import { Finding } from './problem-groups.js' */
 
 /**
  * @typedef {object} Failure the images that fail for one reason
  * @property {string[]} images
+ * @property {string[]} pods as `NAMESPACE/NAME`
  * @property {string[]} nodes
  * @property {string} reason
  * @property {string} fix
@@ -27,13 +28,13 @@ import { counted, someOf } from './words.js'
  * @property {Failure[]} failures
  */
 
-/** @typedef {Omit<NodeHealthView['problems'][number], 'count' | 'further' | 'omitted'> & { name: string }} Report */
+/** @typedef {Omit<NodeHealthView['problems'][number], 'count' | 'further' | 'omitted'> & Finding & { name: string }} Report */
 
 /** An outage's entry states these in its own words. */
 const impliedCodes = ['REGISTRY_UNREACHABLE', 'PRIVATE_UNVERIFIED', 'PULL_FAILING']
 
-/** A longer message is split after its summary. */
-const maxTitleLength = 110
+/** An entry lists this many variants of a summary or a cause. */
+const maxVariants = 5
 
 const unknownTexts = {
   'no-response': ['no response to the health query', 'Check the CPU load and the Starling log there'],
@@ -54,7 +55,9 @@ const cause = (given) => ({
 /** @param {Iterable<string>} texts */
 const distinct = (texts) => [...new Set(texts)].sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
 const namesOf = (/** @type {readonly { name: string }[]} */ all) => distinct(all.map(({ name }) => name))
-const capitalized = (/** @type {string} */ text) => text.replace(/^./, (first) => first.toUpperCase())
+/** A first word with other characters than letters may be a name, which keeps its case. */
+const asTitle = (/** @type {string} */ text) =>
+  text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase())
 const isDown = (/** @type {NodeHealthView} */ node) => node.unknownReason === 'down'
 const downIn = (/** @type {ClusterHealthView} */ { upstreams = [] }) =>
   upstreams.filter(({ state }) => state === 'down')
@@ -97,7 +100,7 @@ function reportsOf(nodes) {
     .flatMap(({ name, problems }) =>
       problems.flatMap(({ code, severity, count, omitted = 0, further = [], ...first }) =>
         (omitted < count ? [first, ...further] : []).map((one) =>
-          withoutOwnFix({ code, severity, name, ...one }),
+          withFinding({ code, severity, name, ...one }),
         ),
       ),
     )
@@ -117,6 +120,7 @@ function outageCause(view, reports, elsewhere, timeText) {
   if (images.length > 0)
     failures.push({
       images,
+      pods: [],
       nodes: [],
       reason: 'a shortened report omits the reason',
       fix: "Run status on the pod's node",
@@ -124,18 +128,19 @@ function outageCause(view, reports, elsewhere, timeText) {
   const notes = reports.filter(({ code }) => !impliedCodes.includes(code))
   const privately =
     servedPrivatePulls > 0 ? `, ${servedPrivatePulls.toLocaleString('en')} of them private` : ''
-  // Until containerd has failed too, the cause may be Starling's own route.
-  const proxyAdvice = view.failsForContainerd ? '' : reason.slice(reasonOf(view).length)
+  const proxyAdvice = view.mayNeedProxy
+    ? '; if containerd reaches it through a proxy, set the same HTTPS_PROXY for Starling'
+    : ''
   return cause({
     code: 'REGISTRY_UNREACHABLE',
     registry,
     title: `${registry} is down${since === undefined ? '' : ` since ${timeText(since)}`}`,
     nodes,
     details: [
-      ...(reason === '' ? [] : [reasonOf(view)]),
+      ...(reason === '' ? [] : [reason]),
       ...(upNodes > 0 ? [`${counted(upNodes, 'other node')} last saw it up`] : []),
       `the cluster has served ${counted(servedPulls, 'pull')} without it${privately}`,
-      ...distinct(notes.map(({ message }) => message)),
+      ...distinct(notes.map((note) => note.cause)),
     ],
     fixes: [
       `Restore the registry, or the network to it${proxyAdvice}`,
@@ -150,9 +155,10 @@ function outageCause(view, reports, elsewhere, timeText) {
  * @returns {Failure[]} those with the most images first
  */
 function failuresOf(reports) {
-  return [...Map.groupBy(reports, ({ message }) => restOf(message).trim())]
+  return [...Map.groupBy(reports, (one) => one.cause)]
     .map(([reason, same]) => ({
       images: distinct(same.flatMap(({ images = [] }) => images)),
+      pods: distinct(same.flatMap(podsOf)),
       nodes: namesOf(same),
       reason,
       // The nodes' fixes differ at most in the node that a command names.
@@ -173,13 +179,11 @@ function pullCauses(failures) {
  * @param {readonly NodeHealthView[]} down
  */
 function downCauses(down) {
-  const described = down.map(({ name, symptom = '', problems: [missing] }) => ({
+  const described = down.map(({ name, symptom, finding, problems: [missing] }) => ({
     name,
     code: missing?.code ?? 'PEER_DOWN',
-    finding: withoutColon(symptom.slice(0, endOfWhat(symptom))) || missing?.message,
-    fix:
-      [capitalized(restOf(symptom).trim()), missing?.fix].filter((text) => text).join('. ') ||
-      'Check that machine and its Starling log',
+    finding: finding ? `${finding.summary}: ${finding.cause}` : (symptom ?? missing?.message),
+    fix: (finding ?? missing)?.fix ?? 'Check that machine and its Starling log',
   }))
   return [...Map.groupBy(described, ({ fix }) => fix)].map(([fix, same]) => {
     const findings = same.flatMap(({ finding }) => finding ?? [])
@@ -196,26 +200,41 @@ function downCauses(down) {
 }
 
 /**
- * One entry for each explanation. If the nodes' summaries differ, each names its nodes.
+ * One entry for each group. If the nodes' texts differ, each text names its nodes.
  * @param {readonly Report[]} reports with the same code
  */
 function causesOfCode(reports) {
   const { code = '', severity = 'warning' } = reports[0] ?? {}
   const { groups, others } = groupProblems(reports)
-  const causes = groups.map(({ all, rest, cases, others }) => {
-    const summaries = cases.map(({ what, reports }) => `${withoutColon(what)} (${someOf(namesOf(reports))})`)
-    const similar = others.length > 0 ? [`${others.length} more on ${someOf(namesOf(others))}`] : []
-    const message = all[0]?.message ?? ''
-    const parts = cases.length > 1 ? [...summaries, ...similar, rest.trim()] : [cases[0]?.what, rest.trim()]
-    const isShort = cases.length === 1 && message.length <= maxTitleLength
-    const [title = '', ...details] = isShort ? [message] : parts.flatMap((part) => part || [])
-    return cause({ code, severity, title, nodes: namesOf(all), details, fixes: fixesOf(cases) })
+  const causes = groups.map((all) => {
+    const [title = '', ...details] = [...variantLines(all, 'summary'), ...variantLines(all, 'cause')]
+    const variants = [...Map.groupBy(all, (one) => `${one.summary} ${one.cause}`).values()].slice(
+      0,
+      maxVariants,
+    )
+    // The fixes of one variant differ at most in the node that a command names.
+    const fixes = [...new Set(variants.flatMap(([first]) => first?.fix ?? []))]
+    return cause({ code, severity, title: asTitle(title), nodes: namesOf(all), details, fixes })
   })
   if (others.length === 0) return causes
   const title = `${counted(others.length, 'similar problem')} with other details`
   return [
     ...causes,
     cause({ code, severity, title, nodes: namesOf(others), fixes: ['Run status on those nodes'] }),
+  ]
+}
+
+/**
+ * @param {readonly Report[]} reports
+ * @param {keyof Finding} part
+ */
+function variantLines(reports, part) {
+  const variants = [...Map.groupBy(reports, (one) => one[part])].filter(([text]) => text !== '')
+  if (variants.length < 2) return variants.map(([text]) => text)
+  const others = variants.slice(maxVariants).flatMap(([, same]) => same)
+  return [
+    ...variants.slice(0, maxVariants).map(([text, same]) => `${text} (${someOf(namesOf(same))})`),
+    ...(others.length > 0 ? [`${others.length} more on ${someOf(namesOf(others))}`] : []),
   ]
 }
 

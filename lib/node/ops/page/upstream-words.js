@@ -9,9 +9,5 @@ export const stateLabels = {
   unknown: 'unknown',
 }
 
-/**
- * The reason for a state, without the advice that the list of problems has.
- * @param {UpstreamView} view
- */
-export const reasonOf = ({ state, reason = '' }) =>
-  state === 'unknown' ? 'no recent request' : reason.replace(/;.*/, '')
+/** @param {UpstreamView} view */
+export const stateNote = ({ state, reason = '' }) => (state === 'unknown' ? 'no recent request' : reason)

@@ -1,5 +1,5 @@
 import { h, titledTable } from './dom.js'
-import { reasonOf, stateLabels } from './upstream-words.js'
+import { stateLabels, stateNote } from './upstream-words.js'
 import { counted, someOf, timeText, withoutDomain } from './words.js'
 
 /** @import { ClusterUpstreamView } from '../../../base/core/activity-view.ts' */
@@ -29,7 +29,7 @@ function row(view, domain) {
     'tr',
     { 'data-key': registry },
     h('th', { scope: 'row' }, registry),
-    h('td', {}, h(`span.${state}`, {}, stateLabels[state]), note(reasonOf(view))),
+    h('td', {}, h(`span.${state}`, {}, stateLabels[state]), note(stateNote(view))),
     h('td', {}, since === undefined ? '' : timeText(since, true)),
     h(
       'td',

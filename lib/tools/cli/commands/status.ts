@@ -9,7 +9,8 @@ import type {
 import type { OutageReadiness } from '../../../base/core/outage-readiness.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { expectingRevision } from '../../../mirror/activity/cluster-health.ts'
-import { withoutOwnFix } from '../../../node/ops/page/problem-groups.js'
+import { podsOf, withFinding } from '../../../node/ops/page/problem-groups.js'
+import { podsLine } from '../cause-text.ts'
 import { clusterText, isOperational, waitForCluster } from '../cluster-status.ts'
 import { type CliContext, examples, exitCodes } from '../context.ts'
 import { addNodeOptions, findNode, type NodeOptions } from '../find-node.ts'
@@ -154,19 +155,20 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
   return `${facts}\n${formatTable(header, rows)}`
 }
 
-/** Groups the messages between their code and their fix. Nodes before 0.3.0 report only messages. */
+/** Groups the causes between their summary and their fix. Nodes before 0.3.0 report only messages. */
 function problemLines({ problems, problemDetails }: StatusView): readonly string[] {
   if (problemDetails === undefined) return problems
-  const byCode = Map.groupBy(
-    problemDetails.map(withoutOwnFix),
-    ({ code, severity }) => `${code} (${severity})`,
+  const bySummary = Map.groupBy(
+    problemDetails.map(withFinding),
+    ({ code, severity, summary }) => `${code} (${severity})${summary && `: ${summary}`}`,
   )
-  return [...byCode].flatMap(([heading, group]) => [
+  return [...bySummary].flatMap(([heading, group]) => [
     heading,
-    ...[...Map.groupBy(group, ({ fix }) => fix)].flatMap(([fix, same]) => [
-      ...new Set(same.map(({ message }) => `  ${message}`)),
-      `  Fix: ${fix}`,
-    ]),
+    ...[...Map.groupBy(group, ({ fix }) => fix)].flatMap(([fix, same]) =>
+      [...new Set(same.map(({ cause }) => cause)), ...podsLine(same.flatMap(podsOf)), `Fix: ${fix}`].map(
+        (line) => `  ${line}`,
+      ),
+    ),
   ])
 }
 
