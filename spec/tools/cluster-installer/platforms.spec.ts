@@ -217,7 +217,7 @@ describe('a platform that configures containerd itself', () => {
       steps('gke', { mirrors })
         .join('\n')
         .match(/--set .*/g),
-      ["--set 'mirrors.docker\\.io.endpoint={https://registry-1.docker.io}'"],
+      ["--set 'mirrors.docker\\.io.endpoint={https://mirror.gcr.io,https://registry-1.docker.io}'"],
     )
   })
 })

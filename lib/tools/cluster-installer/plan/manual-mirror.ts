@@ -8,10 +8,32 @@ import { type ChartValues, managesHosts } from './values.ts'
 
 const manual = 'docs/install/kubernetes.md'
 
+/**
+ * The hosts that containerd tries after the mirror, in order. GKE pulls from Docker Hub through its own cache, and a file for `docker.io`
+ * replaces that setting.
+ */
+function upstreamUrls(distribution: KubeDistribution, registry: string): string[] {
+  const caches = distribution === 'gke' && registry === 'docker.io' ? ['https://mirror.gcr.io'] : []
+  return [...caches, registryUrl(registry)]
+}
+
+/** GKE copies `server` into hosts.toml unchanged. For Docker Hub, that name is a web site, so the registry must be one of the hosts. */
+function gkeEntry(registry: string, url: string): string[] {
+  const hosts = registry === 'docker.io' ? [url, ...upstreamUrls('gke', registry)] : [url]
+  return [
+    `  - server: ${JSON.stringify(registry)}`,
+    '    hosts:',
+    ...hosts.flatMap((host) => [
+      `      - host: ${host}`,
+      '        capabilities: [HOST_CAPABILITY_PULL, HOST_CAPABILITY_RESOLVE]',
+    ]),
+  ]
+}
+
 function platformStep(distribution: KubeDistribution, registries: readonly string[], url: string): string[] {
   if (distribution === 'bottlerocket')
     return [
-      'On Bottlerocket, add these lines to the user data, and replace the nodes:',
+      `On Bottlerocket, add these lines to the end of the user data, and replace the nodes. If the user data already has mirrors, follow ${manual}#bottlerocket instead:`,
       '',
       ...registries.flatMap((name) => [
         '[[settings.container-registry.mirrors]]',
@@ -21,18 +43,13 @@ function platformStep(distribution: KubeDistribution, registries: readonly strin
     ]
   if (distribution === 'gke')
     return [
-      'On GKE, apply this file with gcloud container node-pools update --containerd-config-from-file, which recreates the nodes:',
+      `On GKE, apply this file with gcloud container node-pools update --containerd-config-from-file, which recreates the nodes. If the pool already has such a file, merge the two as in ${manual}#gke:`,
       '',
       'registryHosts:',
-      ...registries.flatMap((name) => [
-        `  - server: ${JSON.stringify(name)}`,
-        '    hosts:',
-        `      - host: ${url}`,
-        '        capabilities: [HOST_CAPABILITY_PULL, HOST_CAPABILITY_RESOLVE]',
-      ]),
+      ...registries.flatMap((name) => gkeEntry(name, url)),
     ]
   return [
-    `Add these lines to the hosts.toml of ${registries.join(', ')} on each node that has such files, before any other host:`,
+    `Add these lines to the hosts.toml of ${registries.join(', ')} on each node, below server and the other top-level keys, and above the first [host] table. If the file is missing, follow ${manual}#other-platforms:`,
     '',
     `[host."${url}"]`,
     'capabilities = ["pull", "resolve"]',
@@ -60,9 +77,10 @@ export function manualSteps(values: ChartValues, distributions: readonly KubeDis
   const registries = named.length === 0 ? ['docker.io'] : named
   const steps = distributions.map((name) => platformStep(name, registries, `http://127.0.0.1:${port}`))
   const hasEndpoint = (entry: unknown) => isObject(entry) && Array.isArray(entry.endpoint)
+  const endpointsOf = (name: string) => [...new Set(distributions.flatMap((of) => upstreamUrls(of, name)))]
   const options = registries
     .filter((name) => !hasEndpoint(values.mirrors?.[name]))
-    .map((name) => `--set 'mirrors.${name.replaceAll('.', '\\.')}.endpoint={${registryUrl(name)}}'`)
+    .map((name) => `--set 'mirrors.${name.replaceAll('.', '\\.')}.endpoint={${endpointsOf(name).join(',')}}'`)
   const endpoints = [
     "Starling treats every pulled image as private until it knows the registry's endpoints. Install with:",
     '',
