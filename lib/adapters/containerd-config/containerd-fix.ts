@@ -2,14 +2,16 @@ import type { ConfigText } from './containerd-config.ts'
 import { isK0sFile, k0sDropInDir, sourceOfGenerated, talosFile, talosPatchFile } from './containerd-files.ts'
 import { type ConfigChange, layersPath, planContainerd } from './containerd-plan.ts'
 import { type ContainerdVersion, criPlugins, criSettings } from './cri-settings.ts'
-import { configPathKeys, readsFolder } from './registry-advice.ts'
+import { configPathKeys, conflictingSections, readsFolder } from './registry-advice.ts'
 import { sectionLines, valueAt } from './toml-edit.ts'
 
-/** The lines that an operator must set in one file. They contain nothing of its current content. */
+/** The lines that an operator must set in one file. They contain none of its current values. */
 export interface ContainerdEdit {
   readonly file: string
   readonly isNew: boolean
   readonly lines: readonly string[]
+  /** The sections that the operator must remove first, each with its file. Beside the new lines, they would stop CRI. */
+  readonly conflicts?: readonly string[]
 }
 
 const settingPaths = (retainLayers: boolean) =>
@@ -41,10 +43,12 @@ export function containerdEdits(
     return changes.map((change) => editOf(change, retainLayers)).filter(({ lines }) => lines.length > 0)
   const lines = missingLines(files, version, certsDir, retainLayers)
   if (lines.length === 0) return []
-  if (mainFile === talosFile) return [{ file: talosPatchFile, isNew: false, lines }]
-  if (!isK0sFile(mainFile)) return isGenerated ? [] : [{ file: mainFile, isNew: false, lines }]
+  const conflicts = certsDir === undefined ? [] : conflictingSections(files, criSettings(files, version))
+  const edit = { isNew: false, lines, ...(conflicts.length > 0 && { conflicts }) }
+  if (mainFile === talosFile) return [{ ...edit, file: talosPatchFile }]
+  if (!isK0sFile(mainFile)) return isGenerated ? [] : [{ ...edit, file: mainFile }]
   const header = `version = ${files[0]?.content.version ?? 2}`
-  return [{ file: `${k0sDropInDir}/starling.toml`, isNew: true, lines: [header, ...lines] }]
+  return [{ ...edit, file: `${k0sDropInDir}/starling.toml`, isNew: true, lines: [header, ...lines] }]
 }
 
 function editOf({ path, before, after = '' }: ConfigChange, retainLayers: boolean): ContainerdEdit {

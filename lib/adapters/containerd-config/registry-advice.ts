@@ -56,7 +56,7 @@ export function readsFolder(settings: CriSettings, certsDir: string): boolean {
 }
 
 /** Sections that conflict with `config_path`, each with its file. */
-function conflictingSections(files: readonly ConfigFile[], { mirrors, tls }: CriSettings): string[] {
+export function conflictingSections(files: readonly ConfigFile[], { mirrors, tls }: CriSettings): string[] {
   return registrySections(files).flatMap(({ path, keys, registry }) => [
     ...mirrors
       .filter((host) => host in table(registry.mirrors))

@@ -10,6 +10,8 @@ import {
   table,
 } from '../../../lib/adapters/containerd-config/cri-settings.ts'
 import { tomlTable } from '../../../lib/adapters/containerd-config/toml-edit.ts'
+import { containerdEditsText } from '../../../lib/tools/cli/installer/containerd-text.ts'
+import type { NodeInspection } from '../../../lib/tools/cluster-installer/plan/facts.ts'
 
 const plainFile = '/etc/containerd/config.toml'
 const plainDir = '/etc/containerd/certs.d'
@@ -130,6 +132,20 @@ it('conflicting mirrors do not hide the other edits, which quote nothing from th
     containerdEdits([fileOf(plainFile, text)], plainFile, [1, 7], plainDir)[0]?.lines.join('\n') ?? ''
   assert.match(lines, /discard_unpacked_layers = false.*config_path = /s)
   assert.doesNotMatch(lines, /hunter2/)
+})
+
+it('the printed steps list the sections that conflict with config_path before its line', () => {
+  for (const [section, version] of [
+    [`${old}.registry.mirrors."a.test"]`, [1, 7]],
+    [`${old}.registry.mirrors."a.test"]`, [2, 3]],
+    [`${old}.registry.configs."a.test".tls]`, [1, 7]],
+  ] as const) {
+    const files = [fileOf(plainFile, `version = 2\n${runtime}\n${section}\nx = 1`)]
+    const inspection = { containerdEdits: containerdEdits(files, plainFile, version, plainDir) }
+    const text = containerdEditsText(new Map([['a', inspection as NodeInspection]]), 'containerd')
+    const [removal, edit] = [text.indexOf(section), text.indexOf('config_path = ')]
+    assert.ok(removal >= 0 && removal < edit, text)
+  }
 })
 
 describe('with retainLayers', () => {

@@ -10,11 +10,11 @@ import { printable } from '../output.ts'
 
 /** The step after the edit, on the platforms that generate containerd's files. */
 const nextSteps: Readonly<Partial<Record<KubeDistribution, string>>> = {
-  eks: "Then restart containerd. Nodeadm rewrites that file at each boot, so also add the lines to spec.containerd.config of the NodeConfig in the nodes' user data.",
+  eks: "If /etc/docker/certs.d has registry settings, copy them to the directory in config_path. Then restart containerd. Nodeadm rewrites that file at each boot, so also add the lines to spec.containerd.config of the NodeConfig in the user data of these nodes' pools. Nodeadm fails on lines for containerd 2 if a pool has containerd 1.x.",
   gke: 'Then restart containerd. GKE rewrites that file at each boot; see docs/install/kubernetes.md#gke.',
   k0s: 'Then restart k0s.',
   talos:
-    'Talos writes that file from its machine configuration: add it to machine.files with "op: create", and reboot the node.',
+    'Talos writes that file from its machine configuration: add it to machine.files with "op: create", or extend the entry that is already there, and reboot the node.',
 }
 const usualStep = 'Then restart containerd. For examples, see docs/install/kubernetes.md#prepare-containerd.'
 
@@ -31,7 +31,18 @@ export function containerdEditsText(
     const action = edit.isNew
       ? `create ${edit.file} with these lines:`
       : `set these lines in ${edit.file}, and add only the sections that it lacks:`
-    return [`On ${someOf(same.map(({ node }) => node))}, ${action}`, '', ...edit.lines, '']
+    const nodes = someOf(same.map(({ node }) => node))
+    if (edit.conflicts === undefined) return [`On ${nodes}, ${action}`, '', ...edit.lines, '']
+    return [
+      `On ${nodes}, first convert these sections to hosts.toml files, and delete them. If one remains, the lines below make the node NotReady:`,
+      '',
+      ...edit.conflicts,
+      '',
+      `Then ${action}`,
+      '',
+      ...edit.lines,
+      '',
+    ]
   })
   if (blocks.length === 0) return ''
   return `${[...blocks, nextSteps[distribution] ?? usualStep].map((line) => printable(line)).join('\n')}\n`
