@@ -12,6 +12,7 @@ import { parse, stringify } from 'yaml'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
+import { codeBlocks } from '../support/manual.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem, problemCodesOf } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -275,6 +276,38 @@ for (const release of skipLab === false ? await testedReleases() : []) {
           assert.deepEqual(new Set(allText().match(/password-\d/g)), new Set([`password-${round}`]))
           assert.doesNotMatch(allText(), /PRIVATE KEY|starling/)
         })
+
+    for (const end of ['stop', 'kill'] as const)
+      it(`the manual's rollback of a standalone host fails no pull after a ${end}`, {
+        skip: skipWithoutReleased(release0120),
+      }, async () => {
+        const settings = await readFile(starling().configFile, 'utf8')
+        const old = await releasedBin(release0120)
+        const [script = ''] = codeBlocks('docs/install/upgrade.md', 'sh', 'Roll back').slice(-1)
+        async function follow(line: string): Promise<unknown> {
+          const [program, ...words] = line.split(' ')
+          if (program === 'systemctl') return starling()[words[0] === 'stop' ? end : 'start']()
+          if (program === 'npm') {
+            // The older version fails a pull only if it replaces a file that has the mirror's key.
+            assert.doesNotMatch(allText(), /PRIVATE KEY/)
+            return Object.assign(starling(), { bin: old })
+          }
+          return runOrFail(process.execPath, [starling().bin, ...words, '--config', starling().configFile])
+        }
+        await starling().stop()
+        await writeFile(
+          starling().configFile,
+          stringify({ ...parse(settings), removeHostsAtStop: undefined }),
+        )
+        await whilePulling(async () => {
+          await starling().start()
+          await eventually(hasMirror, waits)
+          for (const line of script.trim().split('\n')) await follow(line)
+          await pullFromPeer()
+          await starling().stop()
+        }).finally(() => writeFile(starling().configFile, settings))
+        assert.deepEqual(await passwordsOfPull(), ['password-0'])
+      })
 
     it('a rollback to 0.11.0 fails no pull, with a comment in a generated file', {
       skip: skipWithoutReleased(release0110),

@@ -151,6 +151,8 @@ changes('starling configure', 'sends pulls to the mirror', async () => {
   assert.equal(await a.usesMirror(), false)
   await a.run('configure')
   assert.ok(await a.usesMirror())
+  await a.run('configure', '--without-mirror')
+  assert.equal(await a.usesMirror(), false)
 })
 
 changes('starling cleanup', "restores the operator's hosts.toml", async () => {

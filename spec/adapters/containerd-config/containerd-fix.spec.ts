@@ -142,7 +142,7 @@ it('the printed steps list the sections that conflict with config_path before it
   ] as const) {
     const files = [fileOf(plainFile, `version = 2\n${runtime}\n${section}\nx = 1`)]
     const inspection = { containerdEdits: containerdEdits(files, plainFile, version, plainDir) }
-    const text = containerdEditsText(new Map([['a', inspection as NodeInspection]]), 'containerd')
+    const text = containerdEditsText(new Map([['a', inspection as unknown as NodeInspection]]), 'containerd')
     const [removal, edit] = [text.indexOf(section), text.indexOf('config_path = ')]
     assert.ok(removal >= 0 && removal < edit, text)
   }

@@ -13,6 +13,7 @@ interface Options {
   readonly dryRun?: boolean
   readonly check?: boolean
   readonly containerd?: boolean
+  readonly withoutMirror?: boolean
   readonly containerdConfig?: string
   readonly output: OutputFormat
 }
@@ -31,6 +32,7 @@ export function addConfigureCommand(program: Command, context: CliContext): void
       'also set config_path in the containerd configuration; requires a containerd restart',
     )
     .addOption(containerdConfigOption())
+    .option('--without-mirror', 'omit the local mirror, and keep all other settings; stop the node first')
     .option('--dry-run', 'show the changes without applying them')
     .option('--check', 'change nothing, and exit with code 1 if changes are needed')
     .addOption(outputOption())
@@ -40,6 +42,7 @@ export function addConfigureCommand(program: Command, context: CliContext): void
         ['starling configure', 'Apply registries.yaml'],
         ['starling configure --containerd', 'Configure a host for the first time'],
         ['starling configure --dry-run', 'Preview the changes'],
+        ['starling configure --without-mirror', 'Prepare a stopped node for a rollback'],
       )}\n\nExits with code 1 if a conflicting file was skipped.`,
     )
     .action(async (options: Options) => {
@@ -54,6 +57,7 @@ export function addConfigureCommand(program: Command, context: CliContext): void
         config,
         registries,
         dryRun,
+        withoutMirror: options.withoutMirror === true,
         ...certsDir,
         askHostsSupport: () => loadAndAskSupport(config),
       })
