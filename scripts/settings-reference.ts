@@ -48,6 +48,7 @@ const portValues: Readonly<Record<string, string>> = {
   'registry.plainListen': 'ports.plain',
   'p2p.listen': 'ports.p2p',
   'health.listen': 'ports.health',
+  'boot.port': 'ports.boot',
 }
 
 /** Further reading and rules that the schema does not state, by section. */

@@ -31,7 +31,7 @@ const readingCommands = [
   ],
 ].map((name) => `starling ${name}`)
 /** These steps of the installer read the host. `copy-cas` writes only to its pod. */
-const readingSteps = ['kubectl starling inspect', 'kubectl starling copy-cas']
+const readingSteps = ['kubectl starling inspect', 'kubectl starling copy-cas', 'kubectl starling probe-boot']
 
 /** The fields of `NodeConfig` that have another name in config.yaml. The others have no key, and tests of their own. */
 const keyOfField: Readonly<Record<string, string | undefined>> = {

@@ -46,7 +46,8 @@ export const chartPath = (key: string): string =>
 
 const isPod = () => deployment.namespace !== undefined
 const ownNode = () => deployment.config?.node.name
-const shellWord = (word: string) =>
+/** Quotes a word for a POSIX shell, if it needs that. */
+export const shellWord = (word: string): string =>
   /^[\w./:=@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
 
 function fileOf(key: string): string {

@@ -1,3 +1,4 @@
+import { bootSecretName } from '../../base/core/boot-entry.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { listImports } from './dependents.ts'
 import { isFromDirectory } from './manifest-files.ts'
@@ -52,6 +53,8 @@ export async function uninstallFromCluster(
     else await tools.uninterruptible().helm(['uninstall', release.name])
     session.report(ofHelm === undefined ? 'Removed the DaemonSet.' : 'Removed the Helm release.')
   }
+  // Copies of the boot keys remain in the node pools' user data, and must not work after a later installation.
+  await tools.delete('secret', [bootSecretName])
   if ((await tools.find('daemonset', cleanupName)) !== undefined) await restoreHosts(session)
   await tools.delete('daemonset', [cleanupName, inspectionName])
   await prunePrograms(tools, [])

@@ -218,6 +218,12 @@ export class FakeKubernetes {
         return this.#exec(resources, args.slice(args.indexOf('--') + 2), ignoresExitCode)
       case 'create':
         return this.#create(JSON.parse(input).items)
+      case 'replace': {
+        const next: KubeObject = JSON.parse(input)
+        this.changes.push(`replace ${next.metadata.name}`)
+        this.objects = this.objects.map((object) => (idOf(object) === idOf(next) ? next : object))
+        return ''
+      }
       case 'delete':
         if (resources === 'namespace')
           this.objects = this.objects.filter(({ kind }) => kind === 'Node' || kind === 'Namespace')

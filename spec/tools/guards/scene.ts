@@ -25,13 +25,14 @@ export async function runInProcess(
   args: readonly string[],
 ) {
   const lines: string[] = []
+  const written: string[] = []
   const codes = [0]
   await main(args, {
-    write: (text) => lines.push(text),
+    write: (text) => lines.push(text) && written.push(text),
     note: (line) => lines.push(`${line}\n`),
     setExitCode: (code) => codes.push(code),
   })
-  return { code: codes.at(-1) ?? 0, output: lines.join('') }
+  return { code: codes.at(-1) ?? 0, output: lines.join(''), stdout: written.join('') }
 }
 
 /**

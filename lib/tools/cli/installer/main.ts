@@ -8,6 +8,7 @@ import { type ChartValues, mergeValues } from '../../cluster-installer/plan/valu
 import { type CliContext, examples } from '../context.ts'
 import { printable } from '../output.ts'
 import { emptyProgram, runProgram } from '../program.ts'
+import { addBootConfig } from './boot-config.ts'
 import { addPodSteps } from './pod-steps.ts'
 import type { InstallerOptions } from './run.ts'
 
@@ -29,6 +30,7 @@ export function createInstaller(context: CliContext): Command {
   addPauseAndResume(program, context)
   addRollback(program, context)
   addRepair(program, context)
+  addBootConfig(program, context)
   addPodSteps(program, context)
   return program
 }

@@ -1,5 +1,7 @@
+import { json } from 'node:stream/consumers'
 import type { Command } from 'commander'
 import { hostRoot } from '../../cluster-installer/plan/task-pods.ts'
+import type { BootProbe } from '../../cluster-installer/pod/probe-boot.ts'
 import { type CliContext, defaultConfigFile } from '../context.ts'
 
 /** A survey reads from peers, which may be slow. */
@@ -30,6 +32,11 @@ export function addPodSteps(program: Command, context: CliContext): void {
   step('pull-test-image <digest>').action(async (digest: string) => {
     const { pullTestImage } = await import('../../cluster-installer/pod/test-pull.ts')
     context.write(JSON.stringify(await pullTestImage(await config(), digest)))
+  })
+  step('probe-boot').action(async () => {
+    const { probeBootAddress } = await import('../../cluster-installer/pod/probe-boot.ts')
+    const probe = (await json(process.stdin)) as BootProbe
+    context.write(JSON.stringify(await probeBootAddress(await config(), probe)))
   })
   step('repair-step <action> <request>').action(async (action: string, request: string) => {
     const { findNode } = await import('../find-node.ts')

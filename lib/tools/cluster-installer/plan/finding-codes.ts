@@ -17,4 +17,6 @@ export const installerCodes = [
   'PATHS_DIFFER',
   'POLICY_DIFFERS',
   'TRANSFER_FAILED',
+  'BOOT_ENTRY_OFF',
+  'BOOT_ADDRESS_UNUSABLE',
 ] as const

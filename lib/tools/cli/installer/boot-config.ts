@@ -1,0 +1,89 @@
+import { type Command, Option } from 'commander'
+import { advice } from '../../../base/core/advice.ts'
+import { someOf } from '../../../base/core/some-of.ts'
+import type { BootFormat, BootOutput } from '../../cluster-installer/boot/output.ts'
+import { type CliContext, examples } from '../context.ts'
+import { printable } from '../output.ts'
+
+interface Options {
+  readonly namespace: string
+  readonly format?: BootFormat
+  readonly address?: string
+  readonly publicOnly?: true
+  readonly revoke?: true
+}
+
+const uses: Readonly<Record<BootFormat, string>> = {
+  shell: "Add this script to the node pool's user data, after its other registry settings.",
+  k3s: "Add this script to the node pool's user data, before K3s starts.",
+  rke2: "Add this script to the node pool's user data, before RKE2 starts.",
+  talos: "Add this patch to those that generate the node pool's machine configuration.",
+}
+
+export function addBootConfig(program: Command, context: CliContext): void {
+  program
+    .command('boot-config')
+    .description(
+      'Print the settings with which a new node pulls from the other nodes before its own Starling runs. The output contains a secret key, and is the same until you revoke it. Needs the chart value bootEntry.',
+    )
+    .usage('[options]')
+    .argument('[kubectl-option...]')
+    .option('-n, --namespace <name>', "Starling's namespace", 'starling')
+    .addOption(
+      new Option(
+        '--format <name>',
+        'a script that writes hosts.toml or registries.yaml, or a Talos patch (default: detected)',
+      ).choices(Object.keys(uses)),
+    )
+    .option(
+      '--address <host[:port]>',
+      'a load balancer or a lasting node (default: the NodePort on 127.0.0.1)',
+    )
+    .option('--public-only', 'use a key that reads no private images')
+    .addOption(
+      new Option('--revoke', 'revoke all boot keys instead').conflicts(['format', 'address', 'publicOnly']),
+    )
+    .addHelpText(
+      'after',
+      examples(
+        ['kubectl starling boot-config >boot.sh', "Save the script for a node pool's user data"],
+        ['kubectl starling boot-config --address 10.0.0.5', 'Use a server instead of the NodePort'],
+      ),
+    )
+    .action(async (kubectlOptions: readonly string[], options: Options) => {
+      const { runInstaller } = await import('./run.ts')
+      const { parseBootAddress } = await import('../../cluster-installer/boot/address.ts')
+      const { createBootConfig, revokeBootKeys } = await import('../../cluster-installer/boot/boot-config.ts')
+      const address = options.address === undefined ? undefined : parseBootAddress(options.address)
+      // Standard output is saved as a file, so it gets nothing else.
+      const messages = { ...context, write: (text: string) => context.note(text.trimEnd()) }
+      const settings = { namespace: options.namespace, timeout: '10m', usesHelm: false }
+      await runInstaller(messages, kubectlOptions, settings, async (session) => {
+        if (options.revoke) return session.report(revocationText((await revokeBootKeys(session)).length))
+        const kind = options.publicOnly ? 'public' : 'full'
+        const output = await createBootConfig(session, { format: options.format, address, kind })
+        context.write(output.text)
+        session.warn(output.warnings)
+        for (const line of notesOf(output, options)) session.report(printable(line))
+      })
+    })
+}
+
+const revocationText = (count: number) =>
+  count === 0
+    ? 'There is no boot key to revoke.'
+    : `Revoked all boot keys. The nodes refuse them within two minutes, and new nodes then pull from their registries. For a new key, run ${advice.plugin('boot-config')}`
+
+function notesOf({ format, bypassing }: BootOutput, { publicOnly }: Options): string[] {
+  const bypass = bypassing.includes('*')
+    ? 'warning: the tested nodes have a _default of their own. On such a node, all registries bypass the boot entry.'
+    : `These registries have their own settings on the tested nodes, so they bypass the boot entry: ${someOf(bypassing, 50)}.`
+  const access = publicOnly
+    ? "the cluster's public images"
+    : "the cluster's images, including private ones by their digest"
+  return [
+    uses[format],
+    ...(bypassing.length > 0 ? [bypass] : []),
+    `The output is a secret: its key reads ${access}. To revoke it, run ${advice.plugin('boot-config --revoke')}`,
+  ]
+}

@@ -1,0 +1,63 @@
+// Tests a boot entry's address from Starling's pod, which shares the network of its node's containerd.
+
+import { readFile } from 'node:fs/promises'
+import { get } from 'node:https'
+import { join } from 'node:path'
+import { registriesBesideBootEntry } from '../../../adapters/hosts-toml/boot-files.ts'
+import { dockerPaths } from '../../../adapters/hosts-toml/docker-daemon.ts'
+import { bootFileNames, bootPaths } from '../../../base/core/boot-entry.ts'
+import type { NodeConfig } from '../../../base/core/config.ts'
+import { describeError } from '../../../base/core/errors.ts'
+import type { Endpoint } from '../../../base/core/peer.ts'
+import { resolveConfig } from '../../../base/core/resolved-config.ts'
+import type { BootKey } from '../../../cluster/trust/boot-keys.ts'
+
+export interface BootProbe {
+  readonly address: Endpoint
+  readonly key: BootKey
+}
+
+/** With `no-key`, the kubelet has not delivered the Secret yet, so the address was not tried. */
+type Outcome =
+  | { readonly outcome: 'no-key' }
+  | { readonly outcome: 'reached'; readonly ip: string }
+  | { readonly outcome: 'failed'; readonly reason: string }
+
+export type BootProbeResult = Outcome & {
+  /** The registries that have settings of their own on this node. */
+  readonly registries: readonly string[]
+  /** Whether this node's settings treat any image as private. */
+  readonly hasPrivateImages: boolean
+}
+
+const timeoutMs = 5000
+
+/** @throws StarlingError CONFIG_INVALID if `certsDir` is unreadable */
+export async function probeBootAddress(config: NodeConfig, probe: BootProbe): Promise<BootProbeResult> {
+  const registries = await registriesBesideBootEntry([config.certsDir, dockerPaths.certsDir])
+  const { mode, listed } = resolveConfig(config).access
+  const facts = { registries, hasPrivateImages: mode !== 'list' || listed.length > 0 }
+  const clients =
+    config.boot && (await readFile(join(config.boot.dir, bootFileNames.clients), 'utf8').catch(() => ''))
+  if (!clients?.includes(probe.key.certPem.trim())) return { outcome: 'no-key', ...facts }
+  return { ...(await request(probe)), ...facts }
+}
+
+/** Only a Starling of this cluster has a certificate from the boot CA, so any response but a refusal of the key proves the route. */
+function request({ address, key }: BootProbe): Promise<Outcome> {
+  const signal = AbortSignal.timeout(timeoutMs)
+  const tls = { ca: key.caPem, cert: key.certPem, key: key.keyPem }
+  return new Promise((resolve) =>
+    get({ ...address, ...tls, path: `${bootPaths.first}/`, agent: false, signal }, (response) => {
+      resolve(
+        response.headers['starling-reason-code'] === 'denied'
+          ? { outcome: 'failed', reason: 'the serving node refuses the key' }
+          : { outcome: 'reached', ip: response.socket.remoteAddress ?? '' },
+      )
+      response.destroy()
+    }).on('error', (error) => {
+      const reason = signal.aborted ? `no response within ${timeoutMs / 1000} s` : describeError(error)
+      resolve({ outcome: 'failed', reason })
+    }),
+  )
+}

@@ -1,0 +1,184 @@
+import assert from 'node:assert/strict'
+import { X509Certificate } from 'node:crypto'
+import { it } from 'node:test'
+import { parseAllDocuments } from 'yaml'
+import { parseBootAddress } from '../../../../lib/tools/cluster-installer/boot/address.ts'
+import type { SecretObject } from '../../../../lib/tools/cluster-installer/plan/objects.ts'
+import type { BootProbeResult } from '../../../../lib/tools/cluster-installer/pod/probe-boot.ts'
+import { fc } from '../../../support/fast-check.ts'
+import { changes } from '../../../wiring/harness/features.ts'
+import { FakeKubernetes } from '../../guards/fake-kubernetes.ts'
+import { objectOf } from '../../guards/fake-objects.ts'
+
+const k3sDir = '/var/lib/rancher/k3s/agent/etc/containerd/certs.d'
+const talosDir = '/etc/cri/conf.d/hosts'
+const service = objectOf('Service', 'starling-boot', 'starling', {
+  spec: { clusterIPs: ['10.96.0.9'], ports: [{ name: 'boot', port: 5005, nodePort: 30505 }] },
+})
+
+interface Setup {
+  readonly certsDir?: string | null
+  readonly nodeInfo?: object
+  readonly annotations?: object
+  /** The results of successive tests. The last one repeats. */
+  readonly probes?: readonly Partial<BootProbeResult>[]
+}
+
+function clusterWith({
+  certsDir = '/etc/containerd/certs.d',
+  nodeInfo,
+  annotations,
+  probes = [],
+}: Setup = {}) {
+  const cluster = new FakeKubernetes({ installedBy: 'helm', objects: [service] })
+  const find = (kind: string) => Object(cluster.objects.find((object) => object.kind === kind))
+  const certs = certsDir === null ? [] : [{ name: 'certs', hostPath: { path: certsDir } }]
+  find('DaemonSet').spec.template.spec.volumes = [{ name: 'boot' }, ...certs]
+  find('Node').status.nodeInfo = { ...find('Node').status.nodeInfo, ...nodeInfo }
+  find('Node').metadata.annotations = annotations
+  const passed = { outcome: 'reached', ip: '127.0.0.1', registries: [], hasPrivateImages: true }
+  let count = 0
+  cluster.intercept = (line) =>
+    line.endsWith('probe-boot')
+      ? JSON.stringify({ ...passed, ...(probes[count++] ?? probes.at(-1)) })
+      : undefined
+  return cluster
+}
+
+function secretFile({ objects }: FakeKubernetes, name: string): string {
+  const secret: SecretObject | undefined = objects.find(
+    ({ kind, metadata }) => kind === 'Secret' && metadata.name === 'starling-boot',
+  )
+  return Buffer.from(secret?.data?.[name] ?? '', 'base64').toString()
+}
+
+const firstCertificate = (text: string) => /-----BEGIN CERTIFICATE-----[^-]+/.exec(text)?.[0] ?? 'none'
+
+changes('kubectl starling boot-config', 'prints the same key until it is revoked', async (t) => {
+  const cluster = clusterWith({ probes: [{ outcome: 'no-key' }, { outcome: 'failed' }, {}] })
+  const isAccepted = (script: string) => secretFile(cluster, 'clients.crt').includes(firstCertificate(script))
+  const first = await cluster.run(t, 'boot-config')
+  assert.equal(first.code, 0, first.output)
+  assert.match(
+    first.stdout,
+    /^#!\/bin\/sh\n.*https:\/\/127\.0\.0\.1:30505\/starling-boot\/v2.*\) \|\| true\n$/s,
+  )
+  assert.doesNotMatch(first.output.replace(first.stdout, ''), /PRIVATE KEY/)
+  assert.ok(!first.stdout.includes(secretFile(cluster, 'ca.key').split('\n')[1] ?? ''))
+  assert.equal((await cluster.run(t, 'boot-config')).stdout, first.stdout)
+  assert.ok(!cluster.changes.includes('replace starling-boot'))
+
+  const other = await cluster.run(t, 'boot-config', '--public-only', '--address=Mirror.example.com')
+  assert.match(other.stdout, /https:\/\/mirror\.example\.com:5005\//)
+  assert.match(new X509Certificate(other.stdout).subject, /CN=starling-boot-public/)
+  assert.ok(new X509Certificate(secretFile(cluster, 'tls.crt')).checkHost('mirror.example.com'))
+  assert.deepEqual([first.stdout, other.stdout].map(isAccepted), [true, true])
+
+  assert.equal((await cluster.run(t, 'boot-config', '--revoke')).stdout, '')
+  const next = await cluster.run(t, 'boot-config')
+  assert.deepEqual([first.stdout, other.stdout, next.stdout].map(isAccepted), [false, false, true])
+
+  await cluster.run(t, 'uninstall', '--dry-run')
+  assert.ok(isAccepted(next.stdout))
+  await cluster.run(t, 'uninstall', '--yes')
+  assert.ok(!cluster.names('Secret').includes('starling-boot'))
+})
+
+const blocking = { 'k3s.io/node-args': '["agent","--disable-default-registry-endpoint","true"]' }
+const refusals: readonly (readonly [string, Setup, string[], RegExp])[] = [
+  [
+    'a NodePort that does not work',
+    { probes: [{ outcome: 'failed' }] },
+    [],
+    /--address.*BOOT_ADDRESS_UNUSABLE/,
+  ],
+  ['a pod that never gets the key', { probes: [{ outcome: 'no-key' }] }, [], /BOOT_ADDRESS_UNUSABLE/],
+  ['a ClusterIP', { probes: [{ ip: '10.96.0.9' }] }, ['--address=boot.starling'], /BOOT_ADDRESS_UNUSABLE/],
+  ["a name of the cluster's DNS", {}, ['--address=starling-nodes.starling.svc'], /--address/],
+  ['a platform that configures containerd', { certsDir: null }, [], /PLATFORM_UNSUPPORTED/],
+  [
+    'a mirror that would block all registries',
+    { annotations: blocking },
+    ['--format=k3s'],
+    /PLATFORM_UNSUPPORTED/,
+  ],
+  [
+    "to replace Talos's mirror *",
+    { certsDir: talosDir, probes: [{ registries: ['*'] }] },
+    [],
+    /PLATFORM_UNSUPPORTED/,
+  ],
+  [
+    'an old Talos',
+    { certsDir: talosDir, nodeInfo: { osImage: 'Talos (v1.9.6)' } },
+    [],
+    /PLATFORM_UNSUPPORTED/,
+  ],
+  ['to revoke one kind of key', {}, ['--revoke', '--public-only'], /--revoke/],
+]
+for (const [name, setup, options, expected] of refusals)
+  it(`refuses ${name}, and prints no key`, async (t) => {
+    const { code, stdout, output } = await clusterWith(setup).run(t, 'boot-config', ...options)
+    assert.deepEqual([code !== 0, stdout], [true, ''])
+    assert.match(output, expected)
+  })
+
+it('creates no Secret without the chart value, or for a revocation', async (t) => {
+  const cluster = new FakeKubernetes({ installedBy: 'helm' })
+  assert.match((await cluster.run(t, 'boot-config')).output, /BOOT_ENTRY_OFF/)
+  assert.equal((await cluster.run(t, 'boot-config', '--revoke')).code, 0)
+  assert.ok(!cluster.names('Secret').includes('starling-boot'))
+})
+
+it('names the registries that bypass the entry, and a public key that reads everything', async (t) => {
+  const cluster = clusterWith({ probes: [{ registries: ['harbor.test'], hasPrivateImages: false }] })
+  const { output, stdout } = await cluster.run(t, 'boot-config', '--public-only')
+  assert.match(output.replace(stdout, ''), /PRIVATE_NOT_SET.*harbor\.test/s)
+})
+
+it('uses registries.yaml only for the versions of K3s that delete certs.d', async (t) => {
+  const versions = { 'v1.27.16': true, 'v1.30.4': true, 'v1.30.5': false, 'v1.31.0': true, 'v1.34.0': false }
+  for (const [version, expected] of Object.entries(versions)) {
+    const cluster = clusterWith({ certsDir: k3sDir, nodeInfo: { kubeletVersion: `${version}+k3s1` } })
+    const { stdout } = await cluster.run(t, 'boot-config')
+    assert.deepEqual(
+      [stdout.includes('/etc/rancher/k3s/registries.yaml'), stdout.includes(k3sDir)],
+      [expected, true],
+    )
+  }
+})
+
+it('prints a patch for Talos, which keeps layers if its version has a document for that', async (t) => {
+  for (const [version, count] of [
+    ['1.13.9', 2],
+    ['1.14.0', 3],
+  ] as const) {
+    const cluster = clusterWith({ certsDir: talosDir, nodeInfo: { osImage: `Talos (v${version})` } })
+    const { stdout, output } = await cluster.run(t, 'boot-config', '--address=[fd00::5]:443')
+    const documents = parseAllDocuments(stdout).map((document) => document.toJS())
+    assert.equal(documents.length, count)
+    assert.equal(output.includes('LAYERS_DISCARDED'), count === 2)
+    const [mirror, tls] = documents
+    assert.deepEqual(mirror.endpoints, [
+      { url: 'https://[fd00::5]:443/starling-boot/v2', overridePath: true },
+    ])
+    assert.deepEqual([mirror.name, tls.name], ['*', '[fd00::5]:443'])
+    assert.equal(tls.clientIdentity.key, secretFile(cluster, 'full.key'))
+  }
+})
+
+it('accepts only addresses that need no quoting', () => {
+  assert.deepEqual(parseBootAddress('FD00:0::5'), { host: 'fd00::5', port: undefined })
+  for (const text of ['', '0.0.0.0', 'a:0', 'a:70000', 'https://a', 'a/b', "a'b", '10.0.0.256', 'a\n'])
+    assert.throws(() => parseBootAddress(text), { code: 'USAGE' }, text)
+  const characters = fc.constantFrom(...'aF1.:[]-%$"\'|&\\\n ')
+  fc.assert(
+    fc.property(fc.string({ unit: characters, maxLength: 8 }), (text) => {
+      try {
+        return /^[a-z0-9.:-]+$/.test(parseBootAddress(text).host)
+      } catch (error) {
+        return Object(error).code === 'USAGE'
+      }
+    }),
+  )
+})
