@@ -1,21 +1,18 @@
 import type { UpstreamReach } from '../adapters/upstream/upstream-reach.ts'
 import { isMiss } from '../base/core/lookup.ts'
 import type { NodeView } from '../base/core/ops-view.ts'
-import { addedBy } from '../base/core/store-view.ts'
 import { every } from '../base/system/ticker.ts'
 import type { ImportRequests } from '../images/import/cluster/import-requests.ts'
 import { EventLog } from '../mirror/activity/event-log.ts'
-import { HeldTraffic } from '../mirror/activity/held-traffic.ts'
 import { ImageEvents } from '../mirror/activity/image-events.ts'
 import type { HealthReport } from '../mirror/activity/load.ts'
 import { memberEvent } from '../mirror/activity/member-events.ts'
 import { summarizeProblems } from '../mirror/activity/problem-reports.ts'
 import { pullEvents } from '../mirror/activity/pull-events.ts'
-import { PullRequests } from '../mirror/activity/pull-requests.ts'
-import { PulledContent } from '../mirror/activity/pulled-content.ts'
+import { PullLog } from '../mirror/activity/pull-log.ts'
+import { pullTraffic } from '../mirror/activity/pull-traffic.ts'
 import { isDown } from '../mirror/activity/roll-call.ts'
-import { RunningPulls, type TrackedRequest } from '../mirror/activity/running-pulls.ts'
-import { isTestRequest, type TrafficKind, trafficKindOf } from '../mirror/activity/traffic.ts'
+import type { TrafficKind } from '../mirror/activity/traffic.ts'
 import { persistTraffic } from '../mirror/activity/traffic-file.ts'
 import { TrafficHistory } from '../mirror/activity/traffic-history.ts'
 import { Transfers } from '../mirror/activity/transfers.ts'
@@ -45,6 +42,7 @@ export interface ActivityOptions extends ClusterWatchOptions {
 /** Records this node's transfers, traffic and events for the ops API. */
 export interface Activity extends ClusterWatch {
   readonly observer: NetworkObserver
+  readonly pullLog: PullLog
   readonly transfers: Transfers
   readonly history: TrafficHistory
   readonly events: EventLog
@@ -61,33 +59,29 @@ export function createActivity(options: ActivityOptions): Activity {
   const count = (kind: TrafficKind, bytes: number) => {
     history.add(kind, bytes)
     moved?.(kind, bytes)
+    if (kind === 'uploaded') rate.add(bytes)
   }
-  // No client stores its pulls in an image layout.
-  const held = new HeldTraffic(
-    (registry) => options.config().store.type === 'containerd' && upstream.health.isDown(registry),
-    count,
+  const pullLog = new PullLog(clock)
+  const transfers = new Transfers(pullLog)
+  pullLog.subscribe(pullEvents(emit))
+  pullLog.subscribe(
+    pullTraffic({
+      log: pullLog,
+      // No client stores its pulls in an image layout.
+      isDown: (registry) => options.config().store.type === 'containerd' && upstream.health.isDown(registry),
+      isImport: (report) => options.importRequests?.has(report) === true,
+      count,
+    }),
   )
-  const countTraffic = ({ report, newBytes }: TrackedRequest) => {
-    if (options.importRequests?.has(report)) return
-    const kind = trafficKindOf(report)
-    if (kind === undefined || newBytes <= 0) return
-    const { registry, content, sizeBytes } = report
-    held.add(kind, newBytes, { registry, target: content?.target, sizeBytes })
-    if (kind === 'uploaded') rate.add(newBytes)
-  }
   const persistence = persistTraffic(history, dataDir, log)
   const ownLoad = (withHealth: boolean) => ({
     lastHour: history.sum(lastHourSlots),
     uploadBytesPerSecond: rate.perSecond(),
     ...(withHealth && { health: healthReport() }),
   })
-  const requests = new PullRequests(clock)
-  const watch = createClusterWatch(options, ownLoad, requests)
+  const watch = createClusterWatch(options, ownLoad, pullLog)
   const { cluster, rollCaller } = watch
-  const pulled = new PulledContent(clock, held.add.bind(held))
-  const pulls = new RunningPulls(clock, pullEvents(emit))
-  const transfers: Transfers = new Transfers(pulls, (name) => images.has(name))
-  const images = new ImageEvents(emit, (image) => transfers.imageStored(image))
+  const images = new ImageEvents(emit)
   const warnings = new WarningEvents(emit)
   const problemLog = new ProblemLog(log)
   let stopSweeps: (() => void) | undefined
@@ -116,7 +110,7 @@ export function createActivity(options: ActivityOptions): Activity {
   }
 
   function sweep(): void {
-    pulls.sweep()
+    pullLog.sweep()
     for (const { registry, problem } of upstream.unreachable())
       transfers.registryUnreachable(registry, problem, clock.wallMs())
     if (clock.monotonicMs() < nextCheckMs) return
@@ -132,31 +126,22 @@ export function createActivity(options: ActivityOptions): Activity {
 
   return {
     ...watch,
+    pullLog,
     transfers,
     history,
     events,
     count,
     observer: {
       requested(report) {
-        const request = pulls.ended(report)
-        transfers.ended(request)
-        countTraffic(request)
-        if (!isTestRequest(report)) pulled.requested(report)
-        requests.record(report, false)
+        pullLog.requested(report)
         if (report.fromPeer) return
         history.add('requests', 1)
         if (isMiss(report)) history.add('misses', 1)
       },
-      answering(thread, reports) {
-        for (const request of pulls.progressed(thread, reports)) countTraffic(request)
-        for (const report of reports) requests.record(report, true)
-      },
+      answering: (thread, reports) => pullLog.answering(thread, reports),
       stored(change) {
-        requests.stored(change)
-        pulled.stored(change)
-        held.stored(change)
+        pullLog.stored(change)
         images.stored(change)
-        transfers.stored(addedBy(change).blobs)
       },
       memberChanged(change) {
         const event = memberEvent(change)

@@ -10,7 +10,7 @@ import { within } from '../base/system/within.ts'
 import { ClusterLoad } from '../mirror/activity/cluster-load.ts'
 import type { NodeLoad } from '../mirror/activity/load.ts'
 import { PortChecks } from '../mirror/activity/port-checks.ts'
-import type { PullRequests } from '../mirror/activity/pull-requests.ts'
+import type { PullLog } from '../mirror/activity/pull-log.ts'
 import { RollCaller, rollCallIntervalMs } from '../mirror/activity/roll-caller.ts'
 import { defaultRegistryLimits } from '../mirror/registry/limits.ts'
 import { PeerClient } from '../mirror/registry/peers/peer-client.ts'
@@ -51,7 +51,7 @@ export function createClusterWatch(
     unlistedImages = () => [],
   }: ClusterWatchOptions,
   own: (withHealth: boolean) => NodeLoad,
-  requests: PullRequests,
+  pullLog: Pick<PullLog, 'pulls'>,
 ): ClusterWatch {
   const stopping = new AbortController()
   const members = () => network()?.membership.members() ?? []
@@ -67,7 +67,7 @@ export function createClusterWatch(
       const running = network()
       return running === undefined
         ? []
-        : localPulls(requests.shared(offerFilter(config())), running, clock.wallMs())
+        : localPulls(pullLog.pulls(), offerFilter(config()), running, clock.wallMs())
     },
   })
   const rollCaller =

@@ -5,18 +5,11 @@ import type { NewEvent } from './event-log.ts'
 /** Tracks the image names in the local store, and emits an event when a tag is added, updated or removed. */
 export class ImageEvents {
   readonly #emit: (event: NewEvent) => void
-  readonly #onStored: (image: StoreImage) => void
   /** Target digest by image name. Undefined until the first store listing, which emits no events. */
   #known: Map<string, string> | undefined
 
-  /** @param onStored called for each name that is new or has a new target */
-  constructor(emit: (event: NewEvent) => void, onStored: (image: StoreImage) => void) {
+  constructor(emit: (event: NewEvent) => void) {
     this.#emit = emit
-    this.#onStored = onStored
-  }
-
-  has(name: string): boolean {
-    return this.#known?.has(name) === true
   }
 
   stored(change: StoreChange): void {
@@ -33,12 +26,10 @@ export class ImageEvents {
     }
   }
 
-  #put(image: StoreImage): void {
-    const { name, target } = image
+  #put({ name, target }: StoreImage): void {
     const before = this.#known?.get(name)
     this.#known?.set(name, target)
     if (before === target) return
-    this.#onStored(image)
     const subject = tagged(name)
     if (subject === undefined) return
     const text =

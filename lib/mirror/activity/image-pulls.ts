@@ -1,24 +1,38 @@
-// Assembles containerd's requests into pulls of images. A request names only its repository, so the manifests in the
-// local store show which layers belong together.
+// Shows the progress of the running pulls. The log assigns a layer to a pull by the order of the requests, which is ambiguous
+// for concurrent pulls in one repository. The manifests in the local store show which layers belong together.
 
+import type { TagName } from '../../base/core/cluster.ts'
 import type { ListedDownload } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { isMiss } from '../../base/core/lookup.ts'
 import type { ParsedManifest } from '../../base/core/manifest.ts'
+import { isTag, type OfferFilter } from '../../base/core/reference.ts'
 import { type ImagePull, maxPullLayers, type PulledLayer } from './pull-codec.ts'
-import type { PullRequest } from './pull-requests.ts'
+import { imageName, type Part, type Pull, type TrackedRequest } from './pull-record.ts'
 
 /** Containerd reports no cancellation, so an incomplete pull ends after this long without a download. */
 const quietMs = 15_000
 /** The same limit for a pull that has all its layers, and is being unpacked. */
 const unpackMs = 120_000
 const maxPeersPerLayer = 4
+/** Each manifest of a repository is read from the store. */
+const maxPartsPerRepository = 640
+
+/** A part that containerd itself has requested. */
+type RequestedPart = Part & { readonly request: TrackedRequest }
+
+const isRequested = (part: Part): part is RequestedPart => part.request !== undefined
+const startOf = ({ request }: RequestedPart) => request.report.startedAtMs
+/** The report of the mirror's response, unless containerd has fallen back to the registry. */
+const servedReport = (part: RequestedPart | undefined) =>
+  part === undefined || isMiss(part.request.report) ? undefined : part.request.report
 
 export interface PullStore {
   readonly downloads: ReadonlyMap<string, ListedDownload>
   hasBlob(digest: Digest): Promise<boolean>
   manifest(digest: Digest): Promise<ParsedManifest | undefined>
   /** The digest of a tag, if the cluster knows it. */
-  resolve(tag: PullRequest): Digest | undefined
+  resolve(tag: TagName): Digest | undefined
 }
 
 interface Layer {
@@ -26,27 +40,36 @@ interface Layer {
   readonly sizeBytes: number | undefined
 }
 
-/** Lists the running pulls. It also records the activity of downloads from the registry, which cause no further request. */
+/**
+ * Lists the running pulls. It also records the activity of downloads from the registry, which cause no further request.
+ * Peers receive the list, so it omits each repository in which an excluded image was requested.
+ */
 export async function listPulls(
-  requests: readonly PullRequest[],
+  records: readonly Pull[],
+  filter: Pick<OfferFilter, 'excludes'>,
   store: PullStore,
   nowMs: number,
 ): Promise<ImagePull[]> {
-  for (const request of requests) if (store.downloads.has(request.target)) request.activeMs = nowMs
+  const isExcluded = ({ registry = '', repository, parts }: Pull) =>
+    parts.keys().some((target) => filter.excludes(registry, repository, isTag(target) ? target : undefined))
+  const excluded = new Set(records.filter(isExcluded).map(({ repository }) => repository))
+  const shared = records.filter(({ repository }) => !excluded.has(repository))
   const pulls: ImagePull[] = []
-  for (const [name, group] of Map.groupBy(
-    requests,
-    ({ registry, repository }) => `${registry}/${repository}`,
-  )) {
-    if (store.downloads.size > 0 || group.some(({ activeMs }) => nowMs - activeMs < unpackMs))
-      pulls.push(...(await pullsIn(name, group, store, nowMs)))
+  for (const [name, group] of Map.groupBy(shared, (record) => imageName(record))) {
+    const requests = group
+      .flatMap(({ parts }) => [...parts.values()].filter(isRequested))
+      .sort((a, b) => startOf(a) - startOf(b))
+      .slice(-maxPartsPerRepository)
+    for (const request of requests) if (store.downloads.has(request.target)) request.activeMs = nowMs
+    if (store.downloads.size > 0 || requests.some(({ activeMs }) => nowMs - activeMs < unpackMs))
+      pulls.push(...(await pullsIn(name, requests, store, nowMs)))
   }
   return pulls
 }
 
 async function pullsIn(
   repository: string,
-  requests: readonly PullRequest[],
+  requests: readonly RequestedPart[],
   store: PullStore,
   nowMs: number,
 ): Promise<ImagePull[]> {
@@ -77,13 +100,15 @@ async function pullsIn(
     const pull = pullOf(tag === undefined ? `${repository}@${root.target}` : `${repository}:${tag}`, layers)
     const isUnpacking = pull.bytes === pull.sizeBytes
     // Resolving an image that the node already has downloads nothing.
-    if (isUnpacking ? lastMs >= root.startedMs : nowMs - lastMs < quietMs) pulls.push(pull)
+    if (isUnpacking ? lastMs >= startOf(root) : nowMs - lastMs < quietMs) pulls.push(pull)
   }
 
   // Containerd does not request a manifest that it already has, and Starling may have started during the pull.
-  const rest = [...unassigned.values()].flatMap(({ target, isRunning, activeMs, sizeBytes }) => {
+  const rest = [...unassigned.values()].flatMap((part) => {
+    const { target, request, activeMs } = part
+    const sizeBytes = servedReport(part)?.sizeBytes
     const download = store.downloads.get(target)
-    const isActive = download !== undefined || (isRunning && nowMs - activeMs < quietMs)
+    const isActive = download !== undefined || (request.isRunning && nowMs - activeMs < quietMs)
     return isActive && isDigest(target) ? { digest: target, sizeBytes: download?.sizeBytes ?? sizeBytes } : []
   })
   if (rest.length === 0) return pulls
@@ -93,11 +118,11 @@ async function pullsIn(
 
 /** Finds the requested manifests of which a blob was requested, each with the request for its index or itself. */
 async function imagesIn(
-  requests: readonly PullRequest[],
-  blobs: ReadonlyMap<string, PullRequest>,
+  requests: readonly RequestedPart[],
+  blobs: ReadonlyMap<string, RequestedPart>,
   store: PullStore,
 ) {
-  const documents: { readonly request: PullRequest; readonly manifest: ParsedManifest }[] = []
+  const documents: { readonly request: RequestedPart; readonly manifest: ParsedManifest }[] = []
   for (const request of requests) {
     const { kind, target } = request
     const manifest = kind === 'manifests' && isDigest(target) ? await store.manifest(target) : undefined
@@ -108,7 +133,7 @@ async function imagesIn(
     const requested = manifest.children.filter(
       (digest) => blobs.has(digest) || store.downloads.has(digest),
     ).length
-    return { root: index?.request ?? request, manifest, requested, sinceMs: request.startedMs }
+    return { root: index?.request ?? request, manifest, requested, sinceMs: startOf(request) }
   })
   // Containerd may also fetch the manifests and configs of other platforms, but not their layers.
   return [...Map.groupBy(images, ({ root }) => root).values()]
@@ -120,35 +145,38 @@ async function imagesIn(
  * Removes and returns the tag that led to a manifest. Starling does not see the registry's response to a tag, so an
  * unknown tag counts only if it is the sole candidate.
  */
-function takeTag(root: PullRequest, tags: PullRequest[], store: PullStore): string | undefined {
+function takeTag(root: RequestedPart, tags: RequestedPart[], store: PullStore): string | undefined {
   if (root.isName) return undefined
-  const unknown = tags.filter(({ source }) => source === 'registry')
-  const earlier = unknown.filter(({ startedMs }) => startedMs <= root.startedMs)
+  const unknown = tags.filter((one) => servedReport(one) === undefined)
+  const earlier = unknown.filter((one) => startOf(one) <= startOf(root))
   // The manifest follows its tag immediately, unless it waits for a download slot or the tag is resolved again.
-  const recent = earlier.filter(({ startedMs }) => startedMs > root.startedMs - quietMs)
+  const recent = earlier.filter((one) => startOf(one) > startOf(root) - quietMs)
   const [sole, other] = [recent, earlier, unknown].find(({ length }) => length > 0) ?? []
-  const tag =
-    tags.findLast((one) => store.resolve(one) === root.target) ?? (other === undefined ? sole : undefined)
+  const resolve = ({ request, repository, target }: RequestedPart) =>
+    store.resolve({ registry: request.report.registry ?? '', repository, tag: target })
+  const tag = tags.findLast((one) => resolve(one) === root.target) ?? (other === undefined ? sole : undefined)
   if (tag !== undefined) tags.splice(tags.indexOf(tag), 1)
   return tag?.target
 }
 
 async function layerProgress(
   { digest, sizeBytes = 0 }: Layer,
-  latest: PullRequest | undefined,
+  latest: RequestedPart | undefined,
   sinceMs: number,
   store: PullStore,
 ): Promise<PulledLayer> {
   const request = latest !== undefined && latest.activeMs >= sinceMs ? latest : undefined
+  const served = servedReport(request)
+  const source = served === undefined ? 'registry' : served.local === true ? 'local' : 'peers'
   const size = sizeBytes > 0 ? sizeBytes : null
   const isStored = await store.hasBlob(digest)
-  const received = Math.max(store.downloads.get(digest)?.reachedBytes ?? 0, request?.bytes ?? 0)
+  const received = Math.max(store.downloads.get(digest)?.reachedBytes ?? 0, served?.bytes ?? 0)
   return {
     digest,
     bytes: isStored ? (size ?? received) : Math.min(received, size ?? received),
     sizeBytes: size,
-    source: request?.source ?? (isStored ? 'local' : 'waiting'),
-    from: [...new Set(request?.from)].slice(-maxPeersPerLayer),
+    source: request ? source : isStored ? 'local' : 'waiting',
+    from: [...new Set(request?.request.report.peers)].slice(-maxPeersPerLayer),
   }
 }
 

@@ -3,7 +3,8 @@ import { isRoutineMiss } from '../../base/core/request-reason.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { formatSize } from '../../base/core/units.ts'
 import type { NewEvent } from './event-log.ts'
-import type { PullListener, RunningPull } from './running-pulls.ts'
+import type { PullListener } from './pull-log.ts'
+import { imageName, type Pull } from './pull-record.ts'
 
 /**
  * Summarizes the requests of a pull in up to three events: its first fallback to the registry, its first fallback because of a
@@ -11,13 +12,12 @@ import type { PullListener, RunningPull } from './running-pulls.ts'
  */
 export function pullEvents(emit: (event: NewEvent) => void): PullListener {
   return {
-    missed(pull, report) {
-      if (pull.missed === 1 || pull.firstFault === report)
+    missed(pull, summary, report) {
+      if (summary.missed === 1 || summary.firstFault === report)
         emit(missedEvent(pull, 'downloaded from the registry', report))
     },
-    finished(pull) {
-      const { bytes, missed, tagMiss, broken, from } = pull
-      const subject = nameOf(pull)
+    paused(pull, { bytes, missed, tagMiss, broken, from }) {
+      const subject = imageName(pull, pull.tag)
       const [failure] = broken.values()
       if (failure !== undefined) {
         const { reason, reasonCode } = failure
@@ -36,12 +36,8 @@ export function pullEvents(emit: (event: NewEvent) => void): PullListener {
   }
 }
 
-function missedEvent(pull: RunningPull, action: string, { reason, reasonCode }: RequestReport): NewEvent {
-  const subject = nameOf(pull)
+function missedEvent(pull: Pull, action: string, { reason, reasonCode }: RequestReport): NewEvent {
+  const subject = imageName(pull, pull.tag)
   const text = `${subject}: ${action}${isRoutineMiss(reasonCode) ? '' : `; ${reason}`}`
   return { kind: 'pull', code: 'missed', subject, reasonCode, text }
-}
-
-function nameOf({ repository, tag }: RunningPull): string {
-  return tag === undefined ? repository : `${repository}:${tag}`
 }

@@ -30,8 +30,12 @@ export function isTestRequest({ id, fromPeer, content }: RequestReport): boolean
   return (id !== undefined && !fromPeer) || content?.repository === installCheckRepository
 }
 
-/** The kind under which a request's bytes count. Undefined for a test, and for the body of an error response. */
-export function trafficKindOf(report: RequestReport): TrafficKind | undefined {
-  if (report.status >= 400 || isTestRequest(report)) return undefined
-  return report.fromPeer ? 'uploaded' : report.source === 'peer' ? 'peers' : 'local'
+/**
+ * The kinds under which a request's bytes count. A test and the body of an error response count under none. A new node has no
+ * Starling yet, so the node that serves it counts the saving as well as the upload.
+ */
+export function trafficKindsOf(report: RequestReport): TrafficKind[] {
+  if (report.status >= 400 || isTestRequest(report)) return []
+  if (report.boot) return ['uploaded', 'peers']
+  return [report.fromPeer ? 'uploaded' : report.source === 'peer' ? 'peers' : 'local']
 }

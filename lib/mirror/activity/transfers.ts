@@ -1,118 +1,76 @@
-// Activity tracking turns request reports, store changes and membership changes into the transfers, traffic totals and
-// events that the CLI and the dashboard show. All of it has size limits, and only the traffic is persisted.
-
 import type { TransfersView, TransferView } from '../../base/core/activity-view.ts'
-import type { StoreBlob, StoreImage } from '../../base/core/content-store.ts'
 import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
-import { parseStoredName } from '../../base/core/reference.ts'
+import type { PullLog } from './pull-log.ts'
+import type { TrackedRequest } from './pull-record.ts'
 import { Ring } from './ring.ts'
-import type { RunningPulls, TrackedRequest } from './running-pulls.ts'
 
 /** The limit applies per category, so that peer requests cannot evict the record of a miss. */
 const maxKept = 256
 /** An outage explains earlier misses for this long, because it is detected only when the kubelet retries. */
 const outageDelayMs = 30_000
 
-interface Kept {
-  readonly id: number
-  readonly report: RequestReport
-  /** Size of a blob that containerd downloaded from the upstream registry, known once the blob is stored. */
-  storedBytes?: number
-  /** The outcome of the pull that the request belongs to. */
-  outcome: Pick<TransferView, 'image' | 'registryProblem'>
-}
-
 /** Lists running and recently finished manifest and blob requests. */
 export class Transfers {
-  readonly #served = new Ring<Kept>(maxKept)
-  readonly #missed = new Ring<Kept>(maxKept)
-  readonly #uploaded = new Ring<Kept>(maxKept)
-  readonly #pulls: RunningPulls
-  readonly #hasImage: (name: string) => boolean
+  readonly #served = new Ring<TrackedRequest>(maxKept)
+  readonly #missed = new Ring<TrackedRequest>(maxKept)
+  readonly #uploaded = new Ring<TrackedRequest>(maxKept)
+  readonly #log: PullLog
 
-  /** @param hasImage whether the local store has an image of this name */
-  constructor(pulls: RunningPulls, hasImage: (name: string) => boolean) {
-    this.#pulls = pulls
-    this.#hasImage = hasImage
+  constructor(log: PullLog) {
+    this.#log = log
+    log.subscribe({ requested: (request) => this.#keep(request) })
   }
 
-  ended({ id, report }: TrackedRequest): void {
-    const { fromPeer, status } = report
-    // Rejected peer requests are routine: the peer just tries another holder.
-    if ((fromPeer && status >= 400) || report.content === undefined) return
-    const ring = fromPeer ? this.#uploaded : isMiss(report) ? this.#missed : this.#served
-    const name = pulledName(report)
-    const outcome: Kept['outcome'] =
-      name === undefined ? {} : { image: this.#hasImage(name) ? 'present' : 'absent' }
-    ring.push({ id, report, outcome })
-  }
-
-  /** Attributes a new image to its latest request, so that earlier attempts remain incomplete. */
-  imageStored({ name, target }: StoreImage): void {
-    const reference = parseStoredName(name)
-    if (reference === undefined) return
-    const names = [name, `${reference.registry}/${reference.repository}@${target}`]
-    const [latest] = [...this.#served.values(), ...this.#missed.values()]
-      .filter(({ report }) => names.includes(pulledName(report) ?? ''))
-      .sort(newestFirst)
-    if (latest !== undefined) latest.outcome = { ...latest.outcome, image: 'stored' }
+  #keep(request: TrackedRequest): void {
+    const { report, isRunning, pull } = request
+    if (isRunning || report.content === undefined) return
+    if (pull !== undefined) (isMiss(report) ? this.#missed : this.#served).push(request)
+    // Rejected requests of other nodes are routine: those nodes just try another source.
+    else if (report.status < 400) this.#uploaded.push(request)
   }
 
   /** Records a registry's outage in its recent misses, which thus keep their explanation after it ends. */
   registryUnreachable(registry: string, registryProblem: string, nowMs: number): void {
-    for (const kept of this.#missed.values()) {
-      if (kept.report.registry === registry && nowMs - endMs(kept.report) < outageDelayMs)
-        kept.outcome = { ...kept.outcome, registryProblem }
+    for (const request of this.#missed.values()) {
+      if (request.report.registry === registry && nowMs - endMs(request.report) < outageDelayMs)
+        request.outcome = { ...request.outcome, registryProblem }
     }
   }
 
-  /** Fills in the sizes of missed blobs once they appear in the store. */
-  stored(blobs: readonly StoreBlob[]): void {
-    if (blobs.length === 0) return
-    const waiting = this.#missed.values().filter(({ storedBytes }) => storedBytes === undefined)
-    const targets = Map.groupBy(waiting, ({ report }) => report.content?.target ?? '')
-    for (const { digest, sizeBytes } of targets.size === 0 ? [] : blobs)
-      for (const kept of targets.get(digest) ?? []) kept.storedBytes = sizeBytes
-  }
-
   view(): TransfersView {
-    const running = this.#pulls
-      .requests()
-      .flatMap(({ id, report }) => (report.content ? transferView(id, 'running', report) : []))
+    const running = this.#log
+      .running()
+      .flatMap((request) => (request.report.content ? transferView(request, 'running') : []))
     return { running: running.sort((a, b) => a.id - b.id), recent: this.recent() }
   }
 
   /** Returns recently finished transfers, newest first. */
-  recent(matches: (report: RequestReport) => boolean = () => true): TransferView[] {
+  recent(matches: (report: RequestReport, request: TrackedRequest) => boolean = () => true): TransferView[] {
     return [this.#served, this.#missed, this.#uploaded]
       .flatMap((ring) => ring.values())
-      .filter(({ report }) => matches(report))
-      .sort(newestFirst)
-      .map(({ id, report, outcome, storedBytes = null }) => {
-        const view = { ...transferView(id, stateOf(report), report), ...outcome }
-        return view.state === 'missed' ? { ...view, sizeBytes: storedBytes } : view
+      .filter((request) => matches(request.report, request))
+      .sort((a, b) => endMs(b.report) - endMs(a.report) || b.id - a.id)
+      .map((request) => {
+        const view = { ...transferView(request, stateOf(request.report)), ...request.outcome }
+        // The size of a blob that containerd downloads from the registry is known once the blob is stored.
+        const { sizeBytes = null, afterId = 0 } = request.part?.arrival ?? {}
+        return view.state === 'missed'
+          ? { ...view, sizeBytes: afterId >= request.id ? sizeBytes : null }
+          : view
       })
   }
 }
 
 /** The start has only whole milliseconds, so a fraction could swap two consecutive requests. */
 const endMs = ({ startedAtMs, durationMs }: RequestReport) => Math.floor(startedAtMs + durationMs)
-const newestFirst = (a: Kept, b: Kept) => endMs(b.report) - endMs(a.report) || b.id - a.id
-
-/** The image name in a manifest request of containerd. Starling's own commands send an ID, and may store nothing. */
-function pulledName(report: RequestReport): string | undefined {
-  const request = report.fromPeer || report.id !== undefined ? undefined : report.content
-  if (request?.kind !== 'manifests' || report.registry === undefined) return undefined
-  return `${report.registry}/${request.repository}${request.target.includes(':') ? '@' : ':'}${request.target}`
-}
 
 function stateOf(report: RequestReport): TransferView['state'] {
   if (isMiss(report)) return 'missed'
   return report.incomplete || report.status === 0 ? 'broken' : 'done'
 }
 
-function transferView(id: number, state: TransferView['state'], report: RequestReport): TransferView {
-  const { registry = null, source, peers, fromPeer, client = '', durationMs, reason, reasonCode } = report
+function transferView({ id, report, pull }: TrackedRequest, state: TransferView['state']): TransferView {
+  const { registry = null, source, peers, client = '', durationMs, reason, reasonCode } = report
   const { repository = '', target = '' } = report.content ?? {}
   const hasContent = report.status < 400
   return {
@@ -123,7 +81,7 @@ function transferView(id: number, state: TransferView['state'], report: RequestR
     target,
     source,
     from: peers,
-    client: fromPeer ? client : null,
+    client: pull === undefined ? client : null,
     bytes: hasContent ? report.bytes : 0,
     sizeBytes: hasContent ? (report.sizeBytes ?? null) : null,
     startedAt: new Date(report.startedAtMs).toISOString(),

@@ -45,9 +45,9 @@ function createObserver({ exporter }: NodeContext, parts: NodeParts): NetworkObs
       if (!fromPeer && status === 404 && registry !== undefined) parts.upstream.missed(registry, path)
     },
   }
-  const { priority, kept, prefetch, activity, pulls, lazyCopies } = parts
+  const { priority, kept, prefetch, activity, lazyCopies } = parts
   const keepers = { priority, kept: kept.observer, prefetch }
-  const rest = { activity: activity.observer, pulls, lazyCopies, others }
+  const rest = { activity: activity.observer, lazyCopies, others }
   merge(keepers, rest) satisfies Record<Observing, unknown>
   return combineObservers(Object.values(keepers), Object.values(rest))
 }

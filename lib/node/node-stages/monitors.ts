@@ -20,29 +20,30 @@ export function createMonitors(
 ) {
   const { config, clock, log } = common
   const { settings, currentConfig } = parts
+  const activity = createActivity(
+    complete({
+      importRequests: new ImportRequests(parts.clusterImports.reconciler),
+      clock,
+      log,
+      dataDir: config.dataDir,
+      config: currentConfig,
+      view: () => late.view.get(),
+      network,
+      credentials: parts.credentials,
+      expectedNodes: options.expectedNodes,
+      unlistedImages: () => unlistedImages(late.kept.get().state() ?? {}, settings.current(), clock.wallMs()),
+      upstream: parts.upstream,
+      moved: exporter.moved,
+    }),
+  )
   return {
     requests: new RecentRequests(),
-    activity: createActivity(
-      complete({
-        importRequests: new ImportRequests(parts.clusterImports.reconciler),
-        clock,
-        log,
-        dataDir: config.dataDir,
-        config: currentConfig,
-        view: () => late.view.get(),
-        network,
-        credentials: parts.credentials,
-        expectedNodes: options.expectedNodes,
-        unlistedImages: () =>
-          unlistedImages(late.kept.get().state() ?? {}, settings.current(), clock.wallMs()),
-        upstream: parts.upstream,
-        moved: exporter.moved,
-      }),
-    ),
+    activity,
     containerd: createContainerdWatch(currentConfig),
     pod: createPodWatch({ store: config.store, env: process.env, log }),
     pulls: new PullDiagnostics(
       complete({
+        pullLog: activity.pullLog,
         clock,
         mirrors: () => settings.current().mirrors,
         retainsLayers: () => currentConfig().retainLayers === true,

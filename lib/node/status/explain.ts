@@ -3,13 +3,14 @@ import type { ExplainView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import type { BlobName } from '../../base/core/lookup.ts'
+import type { BlobName, RequestReport } from '../../base/core/lookup.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import { formatReference, type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { SpreadsView } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
+import type { Pull, TrackedRequest } from '../../mirror/activity/pull-record.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import { enforcesRules } from '../../mirror/routing/other-registries.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -286,22 +287,20 @@ function lastOf(
 ): ExplainView['last'] {
   const wanted = new Set([...content.map((part) => part.digest), ...(digest === null ? [] : [digest])])
   const originals = reference && settings.current().tagRules?.(reference.registry).originals
-  const isOfImage = (registry: string | null, repository: string): boolean =>
+  const isOfImage = ({ registry, repository }: Pull): boolean =>
     reference !== undefined &&
     registry === reference.registry &&
     (repository === reference.repository || originals?.(repository, [reference.repository]).length === 1)
   const tag = reference?.digest === undefined ? (reference?.tag ?? 'latest') : undefined
-  /** If the image's digests are unknown, the requests that followed its tag are attributed to it. */
-  let askedTag: string | undefined
+  // If the image's digests are unknown, all requests of its tag's pulls are listed.
+  const matches = ({ content: part }: RequestReport, { pull }: TrackedRequest) =>
+    wanted.has(part?.target ?? '') ||
+    (pull !== undefined &&
+      pull.tag === tag &&
+      isOfImage(pull) &&
+      (part?.target === tag || content.length === 0))
   return transfers
-    .recent()
-    .toSorted((a, b) => (a.startedAt < b.startedAt ? -1 : 1))
-    .filter(({ registry, repository, target }) => {
-      const isOwn = isOfImage(registry, repository)
-      if (isOwn && !target.includes(':')) askedTag = target
-      if (wanted.has(target)) return true
-      return isOwn && askedTag === tag && (target === tag || content.length === 0)
-    })
-    .toReversed()
+    .recent(matches)
+    .sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))
     .slice(0, maxLast)
 }

@@ -1,9 +1,10 @@
 import type { BlobReader, ContentStore } from '../../base/core/content-store.ts'
 import { parseManifest } from '../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
+import type { OfferFilter } from '../../base/core/reference.ts'
 import { listPulls, type PullStore } from '../../mirror/activity/image-pulls.ts'
 import type { ImagePull } from '../../mirror/activity/pull-codec.ts'
-import type { PullRequest } from '../../mirror/activity/pull-requests.ts'
+import type { Pull } from '../../mirror/activity/pull-record.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 
 /** A store keeps its readers until it stops, and closes them then. */
@@ -11,7 +12,8 @@ const readers = new WeakMap<ContentStore, BlobReader>()
 
 /** Lists this node's running pulls, with their progress in its store. Never rejects. */
 export async function localPulls(
-  requests: readonly PullRequest[],
+  records: readonly Pull[],
+  filter: OfferFilter,
   { store, catalog }: PeerNetwork,
   nowMs: number,
 ): Promise<ImagePull[]> {
@@ -35,12 +37,12 @@ export async function localPulls(
         const length = await blob.read(bytes, 0).finally(() => blob.close())
         return parseManifest(bytes.subarray(0, length))
       },
-      resolve({ registry, repository, target }) {
-        const found = catalog.findTag(registry, repository, target)
+      resolve({ registry, repository, tag }) {
+        const found = catalog.findTag(registry, repository, tag)
         return found.state === 'agreed' ? found.digest : undefined
       },
     }
-    return await listPulls(requests, view, nowMs)
+    return await listPulls(records, filter, view, nowMs)
   } catch {
     // The status reports an unavailable store.
     return []

@@ -3,16 +3,15 @@
 import { LRUCache } from 'lru-cache'
 import { type CheckLine, mirrorBypassed, warning } from '../../base/core/check-line.ts'
 import { isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
-import type { StoreChange, StoreImage } from '../../base/core/content-store.ts'
+import type { StoreBlob, StoreChange, StoreImage } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import type { RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { parseStoredName } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
-import { addedBy, imageKey, StoreView } from '../../base/core/store-view.ts'
+import { addedBy, imageKey, type StoreView } from '../../base/core/store-view.ts'
+import { maxPullMs, type PullLog } from '../../mirror/activity/pull-log.ts'
+import type { TrackedRequest } from '../../mirror/activity/pull-record.ts'
 
-/** A request or download that is older than this does not belong to a pull that ends now. */
-const maxPullMs = 3_600_000
 const maxNames = 4096
 const maxPulls = 64
 /** A problem is reported only after this many pulls. A single one may coincide with a restart or a manual removal of content. */
@@ -32,6 +31,7 @@ interface FinishedPull {
 
 export interface PullDiagnosticsOptions {
   readonly clock: Clock
+  readonly pullLog: PullLog
   readonly mirrors: () => MirrorSet
   /** The value of `retainLayers`. */
   readonly retainsLayers?: () => boolean
@@ -42,50 +42,45 @@ export interface PullDiagnosticsOptions {
 /** Compares the images that appear in containerd with the requests that the mirror received. */
 export class PullDiagnostics {
   readonly #options: PullDiagnosticsOptions
-  readonly #store = new StoreView()
-  /** The digests and repositories that local clients have requested. */
-  readonly #requested: LRUCache<string, true>
-  /** Blobs that were requested or stored, and that belong to no finished pull yet. */
-  readonly #downloads: LRUCache<string, true>
+  readonly #store: StoreView
   /**
-   * Blobs that were stored after the last bypass. A pull counts as a bypass only if its manifest is among them. Concurrent
-   * pulls thus count once, because they may all have begun before Starling wrote hosts.toml.
+   * The blobs that were requested or stored, and that belong to no finished pull yet. A stored one has the number of bypasses before it.
+   * A pull counts as a bypass only if its manifest was stored after the previous one. Concurrent pulls thus count once, because they may
+   * all have begun before Starling wrote hosts.toml.
    */
-  readonly #storedSinceBypass: LRUCache<string, true>
+  readonly #downloads: LRUCache<string, number | 'requested'>
+  #bypassCount = 0
   readonly #pulls = new LRUCache<Digest, FinishedPull>({ max: maxPulls })
   #connectedMs: number | undefined
   #hasSnapshot = false
 
   constructor(options: PullDiagnosticsOptions) {
     this.#options = options
-    const limits = { max: maxNames, ttl: maxPullMs, perf: { now: () => options.clock.monotonicMs() } }
-    this.#requested = new LRUCache(limits)
-    this.#downloads = new LRUCache(limits)
-    this.#storedSinceBypass = new LRUCache(limits)
+    this.#store = options.pullLog.store
+    const perf = { now: () => options.clock.monotonicMs() }
+    this.#downloads = new LRUCache({ max: maxNames, ttl: maxPullMs, perf })
+    options.pullLog.subscribe({
+      requested: (request) => this.#requested(request),
+      stored: (change, newBlobs) => this.#stored(change, newBlobs),
+    })
   }
 
-  requested(report: RequestReport): void {
-    const request = report.fromPeer ? undefined : report.content
-    if (request === undefined) return
-    this.#requested.set(request.target, true).set(request.repository, true)
+  #requested(request: TrackedRequest): void {
+    const { report, part, isRunning } = request
     // Only Starling's own commands send an ID.
-    if (report.id !== undefined) return
-    if (request.kind === 'blobs' && report.method === 'GET' && report.lazy !== true)
-      this.#downloads.set(request.target, true)
+    if (part === undefined || isRunning || report.id !== undefined) return
+    if (part.kind === 'blobs' && part.request === request) this.#downloads.set(part.target, 'requested')
     for (const pull of this.#pulls.values()) if (pull.registry === report.registry) pull.isBypass = false
   }
 
-  stored(change: StoreChange): void {
+  #stored(change: StoreChange, newBlobs: readonly StoreBlob[]): void {
     this.#forgetAfterRestart()
     // The first snapshot is skipped, because it lists earlier pulls. A later snapshot may include part of a current pull.
-    const { images, blobs } = this.#hasSnapshot ? addedBy(change) : { images: [], blobs: [] }
+    const isSkipped = !this.#hasSnapshot
     this.#hasSnapshot ||= change.type === 'snapshot'
-    for (const { digest } of blobs) {
-      if (this.#store.blobs.has(digest)) continue
-      this.#storedSinceBypass.set(digest, true)
-      this.#downloads.set(digest, true)
-    }
-    this.#store.apply(change)
+    if (isSkipped) return
+    for (const { digest } of newBlobs) this.#downloads.set(digest, this.#bypassCount)
+    const { images } = addedBy(change)
     for (const image of images) if (this.#downloads.has(image.target)) this.#record(image)
     for (const { imported, target } of images) if (imported) this.#pulls.delete(target)
   }
@@ -144,14 +139,19 @@ export class PullDiagnostics {
     // Imported content has no source label, and that of an excluded repository is hidden.
     const isPulled = (this.#store.blobs.get(target)?.sources.length ?? 0) > 0
     if (!isPulled) return
+    const isAfterBypass = this.#downloads.get(target) === this.#bypassCount
     this.#downloads.delete(target)
     const layers = this.#layersOf(target)
     const downloaded = layers.filter((layer) => this.#downloads.delete(layer))
-    const isBypass =
-      this.#storedSinceBypass.has(target) &&
-      isMirrored(this.#options.mirrors(), registry) &&
-      ![repository, target, ...layers].some((key) => this.#requested.has(key))
-    if (isBypass) this.#storedSinceBypass.clear()
+    const { pullLog } = this.#options
+    const wasRequested = pullLog
+      .pulls()
+      .filter((pull) => pullLog.isRecent(pull))
+      .some(
+        (pull) => pull.repository === repository || [target, ...layers].some((one) => pull.parts.has(one)),
+      )
+    const isBypass = isAfterBypass && !wasRequested && isMirrored(this.#options.mirrors(), registry)
+    if (isBypass) this.#bypassCount++
     this.#pulls.set(target, { registry, repository, key: imageKey(namespace, name), downloaded, isBypass })
   }
 
@@ -167,7 +167,7 @@ export class PullDiagnostics {
     if (connectedMs === this.#connectedMs) return
     this.#connectedMs = connectedMs
     this.#hasSnapshot = false
-    for (const evidence of [this.#pulls, this.#downloads, this.#storedSinceBypass]) evidence.clear()
+    for (const evidence of [this.#pulls, this.#downloads]) evidence.clear()
   }
 }
 

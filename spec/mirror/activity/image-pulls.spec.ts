@@ -7,7 +7,7 @@ import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { OfferFilter } from '../../../lib/base/core/reference.ts'
 import { listPulls } from '../../../lib/mirror/activity/image-pulls.ts'
 import { decodeLoadMessage, encodeLoadMessage } from '../../../lib/mirror/activity/load.ts'
-import { PullRequests } from '../../../lib/mirror/activity/pull-requests.ts'
+import { PullLog } from '../../../lib/mirror/activity/pull-log.ts'
 import { fakeLoad } from '../../support/fake-health.ts'
 import { fc } from '../../support/fast-check.ts'
 import { parsedReport } from '../../support/request-report.ts'
@@ -28,7 +28,7 @@ const manifests = new Map(
 
 function node() {
   const time = { nowMs: 1e6 }
-  const requests = new PullRequests({ wallMs: () => time.nowMs, monotonicMs: () => time.nowMs })
+  const requests = new PullLog({ wallMs: () => time.nowMs, monotonicMs: () => time.nowMs })
   const downloads = new Map<string, ListedDownload>()
   const request = (path: string, more: Partial<RequestReport> = {}) => {
     const report = {
@@ -39,7 +39,8 @@ function node() {
       peers: [],
       startedAtMs: ++time.nowMs,
     }
-    requests.record(parsedReport({ ...report, ...more }), more.status === 200)
+    if (more.status === 200) requests.answering(path, [parsedReport({ ...report, ...more, running: path })])
+    else requests.requested(parsedReport({ ...report, ...more }))
   }
   const download = (name: string, reachedBytes: number) => {
     request(`blobs/${id(name)}`)
@@ -52,7 +53,7 @@ function node() {
     resolve: () => undefined,
   }
   const list = () =>
-    listPulls(requests.shared(new OfferFilter({ excluded: [/:secret$/] })), store, time.nowMs)
+    listPulls(requests.pulls(), new OfferFilter({ excluded: [/:secret$/] }), store, time.nowMs)
   const rows = async () => (await list()).map(({ image, bytes, sizeBytes }) => [image, bytes, sizeBytes])
   return { time, requests, downloads, request, download, list, rows }
 }

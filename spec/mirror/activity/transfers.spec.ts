@@ -6,9 +6,9 @@ import type { StoreBlob } from '../../../lib/base/core/content-store.ts'
 import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import type { NewEvent } from '../../../lib/mirror/activity/event-log.ts'
 import { pullEvents } from '../../../lib/mirror/activity/pull-events.ts'
-import { PulledContent } from '../../../lib/mirror/activity/pulled-content.ts'
-import { RunningPulls, type TrackedRequest } from '../../../lib/mirror/activity/running-pulls.ts'
-import { trafficKindOf } from '../../../lib/mirror/activity/traffic.ts'
+import { PullLog, pullLogLimits } from '../../../lib/mirror/activity/pull-log.ts'
+import { pullTraffic } from '../../../lib/mirror/activity/pull-traffic.ts'
+import { noTraffic, type TrafficKind } from '../../../lib/mirror/activity/traffic.ts'
 import { persistTraffic } from '../../../lib/mirror/activity/traffic-file.ts'
 import { TrafficHistory } from '../../../lib/mirror/activity/traffic-history.ts'
 import { Transfers } from '../../../lib/mirror/activity/transfers.ts'
@@ -52,19 +52,21 @@ function handClock() {
   }
 }
 
-function observed() {
-  const pulls = new RunningPulls(handClock(), { missed() {}, finished() {} })
-  return { pulls, transfers: new Transfers(pulls, () => false) }
+function observed(count: (kind: TrafficKind, bytes: number) => void = () => {}, isDown = () => false) {
+  const clock = handClock()
+  const pulls = new PullLog(clock)
+  pulls.subscribe(pullTraffic({ log: pulls, isDown, isImport: () => false, count }))
+  return { clock, pulls, transfers: new Transfers(pulls) }
 }
 
 describe('transfers', () => {
   it('keep their id after they finish', () => {
     const { transfers, pulls } = observed()
-    pulls.progressed('1', [reportOf({ running: '1-1', bytes: 10, sizeBytes: 1000 })])
+    pulls.answering('1', [reportOf({ running: '1-1', bytes: 10, sizeBytes: 1000 })])
     const [running] = transfers.view().running
     assert.deepEqual([running?.state, running?.bytes, running?.sizeBytes], ['running', 10, 1000])
-    transfers.ended(pulls.ended(reportOf()))
-    transfers.ended(pulls.ended(reportOf({ running: '1-1' })))
+    pulls.requested(reportOf())
+    pulls.requested(reportOf({ running: '1-1' }))
     const { running: none, recent } = transfers.view()
     assert.equal(none.length, 0)
     assert.deepEqual(recent.map(({ id }) => id).sort(), [running?.id, (running?.id ?? 0) + 1])
@@ -72,8 +74,8 @@ describe('transfers', () => {
 
   it('keep their start times and their order if a thread reports late', () => {
     const { transfers, pulls } = observed()
-    transfers.ended(pulls.ended(reportOf({ startedAtMs: 2000 })))
-    transfers.ended(pulls.ended(reportOf({ startedAtMs: 1000 })))
+    pulls.requested(reportOf({ startedAtMs: 2000 }))
+    pulls.requested(reportOf({ startedAtMs: 1000 }))
     assert.deepEqual(
       transfers.recent().map(({ startedAt }) => Date.parse(startedAt)),
       [2000, 1000],
@@ -82,23 +84,22 @@ describe('transfers', () => {
 
   it('keep their order if they start within one millisecond', () => {
     const { transfers, pulls } = observed()
-    for (const durationMs of [0.6, 0.3]) transfers.ended(pulls.ended(reportOf({ durationMs })))
+    for (const durationMs of [0.6, 0.3]) pulls.requested(reportOf({ durationMs }))
     const [newest, oldest] = transfers.recent().map(({ id }) => id)
     assert.equal(newest, (oldest ?? 0) + 1)
   })
 
   it('end when their thread exits', () => {
     const { transfers, pulls } = observed()
-    pulls.progressed('1', [reportOf({ running: '1-1' })])
-    pulls.progressed('1', [])
+    pulls.answering('1', [reportOf({ running: '1-1' })])
+    pulls.answering('1', [])
     assert.deepEqual(transfers.view().running, [])
   })
 
   it('are retained per category, so peer requests cannot evict a miss', () => {
     const { transfers, pulls } = observed()
-    transfers.ended(pulls.ended(reportOf({ status: 404, reason: 'nobody has it', bytes: 300 })))
-    for (let count = 0; count < 5000; count++)
-      transfers.ended(pulls.ended(reportOf({ fromPeer: true, client: 'node-2' })))
+    pulls.requested(reportOf({ status: 404, reason: 'nobody has it', bytes: 300 }))
+    for (let count = 0; count < 5000; count++) pulls.requested(reportOf({ fromPeer: true, client: 'node-2' }))
     const { recent } = transfers.view()
     assert.ok(recent.length < 1000)
     const missed = recent.find(({ state }) => state === 'missed')
@@ -109,22 +110,23 @@ describe('transfers', () => {
 
 it('report the size of a missed blob once containerd has stored it', () => {
   const { transfers, pulls } = observed()
-  transfers.ended(pulls.ended(reportOf({ status: 404, sizeBytes: 9 })))
+  pulls.requested(reportOf({ status: 404, sizeBytes: 9 }))
   const sizes = () => transfers.recent().map(({ sizeBytes }) => sizeBytes)
   assert.deepEqual(sizes(), [null])
-  transfers.stored([{ digest, sizeBytes: 5000, sources: [], children: undefined }])
+  pulls.stored({ type: 'blob-put', blob: { digest, sizeBytes: 5000, sources: [], children: undefined } })
   assert.deepEqual(sizes(), [5000])
 })
 
 it('a failed attempt keeps its outcome after a successful retry', () => {
   const { transfers, pulls } = observed()
   const miss = (startedAtMs: number) =>
-    transfers.ended(pulls.ended(reportOf({ path: '/v2/team/app/manifests/1', status: 404, startedAtMs })))
+    pulls.requested(reportOf({ path: '/v2/team/app/manifests/1', status: 404, startedAtMs }))
   miss(0)
   miss(100_000)
   transfers.registryUnreachable('registry.test', 'refused', 110_000)
   miss(200_000)
-  transfers.imageStored({ namespace: 'k8s.io', name: 'registry.test/team/app:1', target: digest })
+  const image = { namespace: 'k8s.io', name: 'registry.test/team/app:1', target: digest }
+  pulls.stored({ type: 'image-put', image, blobs: [] })
   assert.deepEqual(
     transfers.recent().map(({ image, registryProblem }) => [image, registryProblem]),
     [
@@ -139,17 +141,13 @@ describe('the traffic of a node', () => {
   it('is counted exactly once, while the request runs', () => {
     const clock = handClock()
     const history = new TrafficHistory(clock)
-    const { pulls } = observed()
-    const count = ({ report, newBytes }: TrackedRequest) => {
-      const kind = trafficKindOf(report)
-      if (kind !== undefined) history.add(kind, newBytes)
-    }
-    pulls.progressed('1', [reportOf({ running: '1-1', bytes: 400, source: 'peer' })]).forEach(count)
+    const { pulls } = observed((kind, bytes) => history.add(kind, bytes))
+    pulls.answering('1', [reportOf({ running: '1-1', bytes: 400, source: 'peer' })])
     clock.pass(60_000)
-    pulls.progressed('1', [reportOf({ running: '1-1', bytes: 900, source: 'peer' })]).forEach(count)
-    count(pulls.ended(reportOf({ running: '1-1', bytes: 1000, source: 'peer' })))
-    count(pulls.ended(reportOf({ fromPeer: true, bytes: 7 })))
-    count(pulls.ended(reportOf({ status: 404, bytes: 300 })))
+    pulls.answering('1', [reportOf({ running: '1-1', bytes: 900, source: 'peer' })])
+    pulls.requested(reportOf({ running: '1-1', bytes: 1000, source: 'peer' }))
+    pulls.requested(reportOf({ fromPeer: true, bytes: 7 }))
+    pulls.requested(reportOf({ status: 404, bytes: 300 }))
     const { slots } = history.view()
     assert.deepEqual(
       slots.map(({ neighbours, given, here }) => [neighbours, given, here]),
@@ -199,7 +197,7 @@ describe('the traffic of a node', () => {
 
   it('attributes the unserved bytes of a missed, stored blob to the upstream registry', () => {
     const pulled: string[] = []
-    const content = new PulledContent(handClock(), (from, bytes) => pulled.push(`${from} ${bytes}`))
+    const { pulls: content } = observed((from, bytes) => from !== 'local' && pulled.push(`${from} ${bytes}`))
     const blob: StoreBlob = { digest, sizeBytes: 1000, sources: [], children: undefined }
     content.stored({ type: 'blob-put', blob })
     content.requested(reportOf({ incomplete: true, bytes: 300 }))
@@ -218,19 +216,17 @@ describe('events', () => {
   it('summarize a pull in one or two events regardless of its request count', () => {
     const clock = handClock()
     const told: string[] = []
-    const pulls = new RunningPulls(
-      clock,
-      pullEvents(({ code, text }) => told.push(`${code}: ${text}`)),
-    )
-    pulls.ended(reportOf({ method: 'HEAD', path: '/v2/team/app/manifests/1?ns=registry.test' }))
+    const pulls = new PullLog(clock)
+    pulls.subscribe(pullEvents(({ code, text }) => told.push(`${code}: ${text}`)))
+    pulls.requested(reportOf({ method: 'HEAD', path: '/v2/team/app/manifests/1?ns=registry.test' }))
     for (const peer of ['node-2', 'node-3'])
-      pulls.ended(reportOf({ source: 'peer', peers: [peer], bytes: 1024 }))
-    pulls.ended(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
-    pulls.ended(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
+      pulls.requested(reportOf({ source: 'peer', peers: [peer], bytes: 1024 }))
+    pulls.requested(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
+    pulls.requested(reportOf({ status: 404, reason: 'nobody has it', reasonCode: 'no-holder' }))
     pulls.sweep()
     assert.deepEqual(told, ['missed: registry.test/team/app:1: downloaded from the registry'])
     clock.pass(10_000)
-    pulls.progressed('1', [reportOf()])
+    pulls.answering('1', [reportOf()])
     pulls.sweep()
     assert.equal(told.length, 1)
     clock.pass(10_000)
@@ -243,12 +239,10 @@ describe('events', () => {
 
   it('report the first fault of a pull with its reason, even after a routine miss', () => {
     const events: NewEvent[] = []
-    const pulls = new RunningPulls(
-      handClock(),
-      pullEvents((event) => events.push(event)),
-    )
+    const pulls = new PullLog(handClock())
+    pulls.subscribe(pullEvents((event) => events.push(event)))
     for (const reasonCode of ['no-holder', 'holders-failed', 'holders-unusable', 'no-holder'] as const)
-      pulls.ended(reportOf({ status: 404, reason: 'node-2', reasonCode }))
+      pulls.requested(reportOf({ status: 404, reason: 'node-2', reasonCode }))
     assert.deepEqual(
       events.map(({ code, reasonCode, text }) => [code, reasonCode, text.includes('node-2')]),
       [
@@ -261,14 +255,12 @@ describe('events', () => {
   it('distinguish pulls of one repository by tag', () => {
     const clock = handClock()
     const told: string[] = []
-    const pulls = new RunningPulls(
-      clock,
-      pullEvents(({ text }) => told.push(text)),
-    )
-    pulls.ended(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
-    pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
+    const pulls = new PullLog(clock)
+    pulls.subscribe(pullEvents(({ text }) => told.push(text)))
+    pulls.requested(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
+    pulls.requested(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
     const next = { path: '/v2/team/app/manifests/2?ns=registry.test', status: 404, reason: 'nobody knows it' }
-    pulls.ended(reportOf({ ...next, reasonCode: 'unknown-tag' }))
+    pulls.requested(reportOf({ ...next, reasonCode: 'unknown-tag' }))
     clock.pass(10_000)
     pulls.sweep()
     assert.deepEqual(told, [
@@ -280,16 +272,14 @@ describe('events', () => {
   it('name the tag of a request that was first reported while it was running', () => {
     const clock = handClock()
     const subjects: string[] = []
-    const pulls = new RunningPulls(
-      clock,
-      pullEvents(({ subject }) => subjects.push(subject)),
-    )
+    const pulls = new PullLog(clock)
+    pulls.subscribe(pullEvents(({ subject }) => subjects.push(subject)))
     for (const tag of ['1', '2']) {
       const path = `/v2/team/app/manifests/${tag}?ns=registry.test`
       const request = reportOf({ method: 'HEAD', path, running: tag })
-      pulls.progressed('1', [request])
-      pulls.ended(request)
-      pulls.ended(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
+      pulls.answering('1', [request])
+      pulls.requested(request)
+      pulls.requested(reportOf({ source: 'peer', peers: ['node-2'], bytes: 1000 }))
     }
     clock.pass(10_000)
     pulls.sweep()
@@ -299,16 +289,14 @@ describe('events', () => {
   it('attribute a layer to its original tag while another tag is being pulled', () => {
     const clock = handClock()
     const told: string[] = []
-    const pulls = new RunningPulls(
-      clock,
-      pullEvents(({ text }) => told.push(text)),
-    )
+    const pulls = new PullLog(clock)
+    pulls.subscribe(pullEvents(({ text }) => told.push(text)))
     const layer = { source: 'peer', peers: ['node-2'], running: '1' } as const
-    pulls.ended(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
-    pulls.progressed('1', [reportOf({ ...layer, bytes: 500 })])
-    pulls.ended(reportOf({ path: '/v2/team/app/manifests/2?ns=registry.test', bytes: 24 }))
-    pulls.progressed('1', [reportOf({ ...layer, bytes: 900 })])
-    pulls.ended(reportOf({ ...layer, bytes: 1000 }))
+    pulls.requested(reportOf({ path: '/v2/team/app/manifests/1?ns=registry.test', bytes: 24 }))
+    pulls.answering('1', [reportOf({ ...layer, bytes: 500 })])
+    pulls.requested(reportOf({ path: '/v2/team/app/manifests/2?ns=registry.test', bytes: 24 }))
+    pulls.answering('1', [reportOf({ ...layer, bytes: 900 })])
+    pulls.requested(reportOf({ ...layer, bytes: 1000 }))
     clock.pass(10_000)
     pulls.sweep()
     assert.deepEqual(told.toSorted(), [
@@ -334,6 +322,147 @@ describe('events', () => {
 it('a transfer keeps its target if the logged path is truncated', () => {
   const { transfers, pulls } = observed()
   const report = reportOf({ path: `/v2/${'a'.repeat(240)}/blobs/${digest}` })
-  transfers.ended(pulls.ended({ ...report, path: report.path.slice(0, 300) }))
+  pulls.requested({ ...report, path: report.path.slice(0, 300) })
   assert.equal(transfers.recent()[0]?.target, digest)
+})
+
+describe('the log of pulls', () => {
+  const build = fakeDigest('build')
+  const image = { namespace: 'k8s.io', name: 'registry.test/team/app:1', target: build }
+  const layer: StoreBlob = { digest, sizeBytes: 1000, sources: [], children: undefined }
+  const blobs = [{ digest: build, sizeBytes: 1, children: [digest], sources: [] }]
+  const tagRequest = (tag: string, repository = 'team/app') =>
+    reportOf({ method: 'HEAD', path: `/v2/${repository}/manifests/${tag}`, bytes: 0 })
+
+  function counted({ isDown = false } = {}) {
+    const state = { isDown, ...noTraffic() }
+    const parts = observed(
+      (kind, bytes) => {
+        state[kind] += bytes
+      },
+      () => state.isDown,
+    )
+    const download = (changes: Partial<RequestReport> = {}) =>
+      parts.pulls.requested(reportOf({ source: 'peer', sizeBytes: 1000, ...changes }))
+    const storeImage = () => parts.pulls.stored({ type: 'image-put', image, blobs })
+    const storeLayer = () => parts.pulls.stored({ type: 'blob-put', blob: layer })
+    const pause = () => {
+      parts.clock.pass(10_000)
+      parts.pulls.sweep()
+    }
+    return { ...parts, state, download, storeImage, storeLayer, pause }
+  }
+
+  it('counts the layers of retried pulls in an outage once, when their image is stored', () => {
+    const { state, pulls, download, storeImage, storeLayer, pause } = counted({ isDown: true })
+    for (let attempt = 0; attempt < 3; attempt++) {
+      pulls.requested(tagRequest('1'))
+      download()
+      pause()
+    }
+    assert.equal(pulls.pulls().length, 1)
+    storeLayer()
+    state.isDown = false
+    download()
+    assert.equal(state.peers, 0)
+    storeImage()
+    assert.equal(state.peers, 1000)
+  })
+
+  it('counts no saving for a layer that has come from the registry in the end', () => {
+    const { state, download, storeImage, storeLayer } = counted({ isDown: true })
+    download()
+    download({ status: 404 })
+    storeLayer()
+    storeImage()
+    assert.deepEqual([state.peers, state.registry], [0, 1000])
+  })
+
+  it('counts immediately while the registry works, or if the report follows its image', () => {
+    const { state, download, storeImage } = counted()
+    download()
+    state.isDown = true
+    storeImage()
+    download()
+    assert.equal(state.peers, 2000)
+  })
+
+  it('counts a layer from the registry once, although two repositories have requested it', () => {
+    const { state, download, storeLayer } = counted()
+    for (const name of ['one', 'two']) download({ status: 404, path: `/v2/${name}/blobs/${digest}` })
+    storeLayer()
+    assert.equal(state.registry, 1000)
+  })
+
+  it('counts a second download of a discarded layer, even if the first was reported after it was stored', () => {
+    const { state, download, storeLayer } = counted()
+    storeLayer()
+    download()
+    download({ status: 404 })
+    storeLayer()
+    assert.deepEqual([state.peers, state.registry], [1000, 1000])
+  })
+
+  it("counts a new node's bytes as saved and uploaded, and records no pull for it", () => {
+    const { state, pulls, transfers, download, storeLayer } = counted({ isDown: true })
+    download({ boot: true, fromPeer: true, source: 'local', client: 'starling-boot' })
+    download({ boot: true, fromPeer: true, status: 404 })
+    storeLayer()
+    assert.deepEqual(state, { isDown: true, local: 0, peers: 1000, registry: 0, uploaded: 1000 })
+    assert.deepEqual(pulls.pulls(), [])
+    assert.deepEqual(
+      transfers.recent().map(({ client }) => client),
+      ['starling-boot'],
+    )
+  })
+
+  it('adds a late layer to its pull until the image is stored', () => {
+    const { pulls, download, storeImage, pause } = counted()
+    const tags = () => pulls.pulls().map(({ tag }) => tag)
+    pulls.requested(tagRequest('1'))
+    pause()
+    download()
+    assert.deepEqual(tags(), ['1'])
+    storeImage()
+    pause()
+    download()
+    assert.deepEqual(tags(), ['1', undefined])
+  })
+
+  it('keeps a slow download through a flood of other pulls, and forgets those after an hour', () => {
+    const { state, clock, pulls, download, storeLayer } = counted()
+    download({ status: 404 })
+    for (let index = 0; index < 2 * pullLogLimits.pulls; index++)
+      pulls.requested(tagRequest('1', `r${index}`))
+    assert.equal(pulls.pulls().length, pullLogLimits.pulls)
+    storeLayer()
+    assert.equal(state.registry, 1000)
+    clock.pass(3_600_000)
+    pulls.sweep()
+    assert.deepEqual(
+      pulls.pulls().map(({ repository }) => repository),
+      ['team/app'],
+    )
+  })
+
+  it('attributes no blob to a request that is over an hour old', () => {
+    const { state, clock, download, storeLayer } = counted()
+    download({ status: 404 })
+    clock.pass(3_600_000)
+    storeLayer()
+    assert.equal(state.registry, 0)
+  })
+
+  it('limits the parts of each pull and of all pulls, and keeps the name of a pull', () => {
+    const { pulls, download } = counted()
+    const digests = Array.from({ length: 520 }, (_, index) => fakeDigest(`${index}`))
+    for (let index = 0; index < 9; index++) {
+      pulls.requested(tagRequest('1', `r${index}`))
+      for (const one of digests) download({ path: `/v2/r${index}/blobs/${one}` })
+    }
+    assert.deepEqual(
+      pulls.pulls().map(({ parts }) => [parts.size, parts.has('1')]),
+      Array(pullLogLimits.parts / pullLogLimits.partsPerPull).fill([pullLogLimits.partsPerPull, true]),
+    )
+  })
 })

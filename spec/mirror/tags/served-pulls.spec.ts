@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { StoreChange } from '../../../lib/base/core/content-store.ts'
-import { HeldTraffic } from '../../../lib/mirror/activity/held-traffic.ts'
 import { ServedPulls } from '../../../lib/mirror/tags/served-pulls.ts'
 import { fakeCatalog } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
@@ -32,46 +31,4 @@ it('counts a pull once its image is stored, and no failed attempt', async () => 
     await new Promise(setImmediate)
     assert.equal(count, expected)
   }
-})
-
-function traffic() {
-  const state = { isDown: true, peers: 0 }
-  const held = new HeldTraffic(
-    () => state.isDown,
-    (kind, bytes) => {
-      if (kind === 'peers') state.peers += bytes
-    },
-  )
-  const download = (kind: 'peers' | 'registry' = 'peers') =>
-    held.add(kind, 100, { registry: name.registry, target: layer, sizeBytes: 100 })
-  return { state, held, download }
-}
-
-it('counts the layers of retried pulls in an outage once, when their image is stored', () => {
-  const { state, held, download } = traffic()
-  for (let attempt = 0; attempt < 3; attempt++) download()
-  held.stored(kept)
-  state.isDown = false
-  download()
-  assert.equal(state.peers, 0)
-  held.stored(pulled)
-  assert.equal(state.peers, 100)
-})
-
-it('counts no saving for a layer that has come from the registry in the end', () => {
-  const { state, held, download } = traffic()
-  download()
-  download('registry')
-  held.stored(pulled)
-  assert.equal(state.peers, 0)
-})
-
-it('counts immediately while the registry works, or if the report follows its image', () => {
-  const { state, held, download } = traffic()
-  state.isDown = false
-  download()
-  state.isDown = true
-  held.stored(pulled)
-  download()
-  assert.equal(state.peers, 200)
 })

@@ -4,6 +4,7 @@ import { type CheckLine, warning, wrong } from '../../../lib/base/core/check-lin
 import type { StoreBlob } from '../../../lib/base/core/content-store.ts'
 import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import { systemClock } from '../../../lib/base/system/clock.ts'
+import { PullLog } from '../../../lib/mirror/activity/pull-log.ts'
 import { PullDiagnostics } from '../../../lib/node/status/pull-diagnostics.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { parsedReport } from '../../support/request-report.ts'
@@ -11,12 +12,14 @@ import { parsedReport } from '../../support/request-report.ts'
 /** The store changes and requests of one pull, as separate steps. */
 function setUp({ isListed = true } = {}) {
   const world = { connectedMs: 1 }
+  const pullLog = new PullLog(systemClock)
   const results = new PullDiagnostics({
+    pullLog,
     clock: systemClock,
     mirrors: () => ({ names: ['a.io', 'b.io'], wildcard: false }),
     connectedMs: () => world.connectedMs,
   })
-  if (isListed) results.stored({ type: 'snapshot', images: [], blobs: [] })
+  if (isListed) pullLog.stored({ type: 'snapshot', images: [], blobs: [] })
   const image = (
     repository: string,
     { registry = 'a.io', sources = [registry] } = {} as { registry?: string; sources?: string[] },
@@ -40,29 +43,31 @@ function setUp({ isListed = true } = {}) {
       named,
       request(changes: Partial<RequestReport> = {}) {
         const path = `/v2/${repository}/blobs/${layer.digest}`
-        results.requested(parsedReport({ method: 'GET', path, registry, fromPeer: false, ...changes }))
+        pullLog.requested(
+          parsedReport({ method: 'GET', path, registry, peers: [], fromPeer: false, ...changes }),
+        )
         return this
       },
       begin() {
-        results.stored({ type: 'blob-put', blob: index })
+        pullLog.stored({ type: 'blob-put', blob: index })
         return this
       },
       end({ hasLayer = true, ...labels }: { hasLayer?: boolean; imported?: true } = {}) {
         const blobs = [index, manifest, config, ...(hasLayer ? [layer] : [])]
-        results.stored({ type: 'image-put', image: { ...named, ...labels }, blobs })
+        pullLog.stored({ type: 'image-put', image: { ...named, ...labels }, blobs })
         return this
       },
       nameByTarget() {
-        results.stored({ type: 'image-put', image: { ...named, name: index.digest }, blobs: [] })
+        pullLog.stored({ type: 'image-put', image: { ...named, name: index.digest }, blobs: [] })
         return this
       },
-      discard: () => results.stored({ type: 'blob-deleted', digest: layer.digest }),
-      remove: () => results.stored({ type: 'image-deleted', ...named }),
+      discard: () => pullLog.stored({ type: 'blob-deleted', digest: layer.digest }),
+      remove: () => pullLog.stored({ type: 'image-deleted', ...named }),
     }
   }
   const codes = (...known: Omit<CheckLine, 'what'>[]) =>
     results.lines(known.map((line) => ({ what: '', ...line }))).map(({ code }) => code)
-  return { world, results, image, codes }
+  return { world, pullLog, image, codes }
 }
 
 type Scene = ReturnType<typeof setUp>
@@ -82,12 +87,12 @@ describe('the results of pulls', () => {
 
   for (const order of ['before', 'after'])
     it(`ignore the digest name of an import whose tag is stored ${order} it`, () => {
-      const { results, image, codes } = setUp()
+      const { pullLog, image, codes } = setUp()
       for (const name of ['one', 'two']) {
         const { named, blobs } = image(name)
         const names = [{ ...named, name: `a.io/${name}:1`, imported: true } as const, named]
         for (const stored of order === 'before' ? names : names.reverse())
-          results.stored({ type: 'image-put', image: stored, blobs })
+          pullLog.stored({ type: 'image-put', image: stored, blobs })
       }
       assert.deepEqual(codes(), [])
     })
@@ -139,10 +144,10 @@ describe('the results of pulls', () => {
     it(
       isListed ? 'include pulls that only a later listing shows' : 'exclude the images of the first listing',
       () => {
-        const { results, image, codes } = setUp({ isListed })
+        const { pullLog, image, codes } = setUp({ isListed })
         const pulled = ['one', 'two'].map((name) => image(name))
         const images = pulled.map(({ named }) => named)
-        results.stored({ type: 'snapshot', images, blobs: pulled.flatMap(({ blobs }) => blobs) })
+        pullLog.stored({ type: 'snapshot', images, blobs: pulled.flatMap(({ blobs }) => blobs) })
         for (const one of pulled) one.end().discard()
         assert.deepEqual(codes(), isListed ? ['LAYERS_MISSING'] : [])
       },

@@ -1,0 +1,240 @@
+import type { StoreBlob, StoreChange, StoreImage } from '../../base/core/content-store.ts'
+import type { Digest } from '../../base/core/digest.ts'
+import type { ContentRequest, RequestReport } from '../../base/core/lookup.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { isTag, parseStoredName } from '../../base/core/reference.ts'
+import { addedBy, imageKey, StoreView } from '../../base/core/store-view.ts'
+import { imageName, isStored, type Part, type Pull, PullSummary, type TrackedRequest } from './pull-record.ts'
+
+/** A pull has paused or ended after this long without a request. */
+const quietMs = 5000
+/** Content that reaches the store later than this after a pull's last request does not belong to that pull. */
+export const maxPullMs = 3_600_000
+export const pullLogLimits = { pulls: 512, parts: 4096, partsPerPull: 512 } as const
+
+/** Is called after the log has recorded the event. */
+export interface PullListener {
+  /** Any report of any request. @param newBytes the bytes that were sent since its previous report */
+  requested?(request: TrackedRequest, newBytes: number): void
+  /** A part of the pull falls back to the registry. */
+  missed?(pull: Pull, summary: PullSummary, report: RequestReport): void
+  /** The pull has stopped sending requests. */
+  paused?(pull: Pull, summary: PullSummary): void
+  /** @param newBlobs the blobs that the store lacked before */
+  stored?(change: StoreChange, newBlobs: readonly StoreBlob[]): void
+}
+
+/** Keeps one record of each recent pull on this node. Only this class connects reports with each other and with the store. */
+export class PullLog {
+  /** The local store, without kept copies. */
+  readonly store = new StoreView()
+  readonly #clock: Clock
+  readonly #listeners: PullListener[] = []
+  /** The running requests, by thread and `RequestReport.running`. */
+  readonly #threads = new Map<string, Map<string | undefined, TrackedRequest>>()
+  /** Oldest first. */
+  #pulls: Pull[] = []
+  #inImages: ReadonlySet<Digest> | undefined
+  #lastId = 0
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  subscribe(listener: PullListener): void {
+    this.#listeners.push(listener)
+  }
+
+  pulls(): readonly Pull[] {
+    return this.#pulls
+  }
+
+  /** The parts with this tag or digest, in any repository. */
+  partsOf(target: string): Part[] {
+    return this.#pulls.flatMap(({ parts }) => parts.get(target) ?? [])
+  }
+
+  /** Whether content that reaches the store now can belong to the pull. */
+  isRecent({ lastMs }: Pull): boolean {
+    return this.#clock.monotonicMs() - lastMs < maxPullMs
+  }
+
+  running(): TrackedRequest[] {
+    return [...this.#threads.values().flatMap((requests) => requests.values())]
+  }
+
+  /** Whether a stored image contains the digest. */
+  isInImage(digest: Digest): boolean {
+    this.#inImages ??= this.store.reach(this.store.images.values().map(({ target }) => target))
+    return this.#inImages.has(digest)
+  }
+
+  /** Replaces the running requests of one thread. */
+  answering(thread: string, reports: readonly RequestReport[]): void {
+    const earlier = this.#threads.get(thread) ?? new Map<string | undefined, TrackedRequest>()
+    const requests = new Map(
+      reports.map((one) => [one.running, this.#track(one, earlier.get(one.running), true)]),
+    )
+    // A thread that has exited sends no last report.
+    for (const [key, request] of earlier) request.isRunning = requests.has(key)
+    if (requests.size > 0) this.#threads.set(thread, requests)
+    else this.#threads.delete(thread)
+  }
+
+  /** Records the last report of a request. */
+  requested(report: RequestReport): void {
+    const requests = this.#threads.values().find((one) => one.has(report.running))
+    const { pull, part } = this.#track(report, requests?.get(report.running), false)
+    requests?.delete(report.running)
+    const summary = pull?.summary
+    if (pull && part && summary?.add(report, part.target))
+      for (const one of this.#listeners) one.missed?.(pull, summary, report)
+  }
+
+  stored(change: StoreChange): void {
+    const { images, blobs } = addedBy(change)
+    const newBlobs = blobs.filter(({ digest }) => !this.store.blobs.has(digest))
+    if (this.#pulls.length > 0) {
+      for (const image of images) this.#imageStored(image, change.type === 'snapshot')
+      for (const { digest, sizeBytes } of blobs)
+        for (const part of this.partsOf(digest)) part.arrival = { sizeBytes, afterId: this.#lastId }
+    }
+    this.store.apply(change)
+    this.#inImages = undefined
+    for (const one of this.#listeners) one.stored?.(change, newBlobs)
+  }
+
+  /** Notices the pulls that have paused, and forgets old ones. Call this periodically. */
+  sweep(): void {
+    const nowMs = this.#clock.monotonicMs()
+    for (const pull of this.#pulls) if (nowMs - pull.lastMs >= quietMs) this.#pause(pull)
+    this.#pulls = this.#pulls.filter(
+      (pull) =>
+        pull.summary !== undefined || (pull.parts.size > 0 && this.isRecent(pull)) || isUnfinished(pull),
+    )
+  }
+
+  #imageStored({ namespace, name, target }: StoreImage, isListing: boolean): void {
+    const isNew = this.store.images.get(imageKey(namespace, name))?.target !== target
+    const reference = parseStoredName(name)
+    let latest: TrackedRequest | undefined
+    for (const pull of this.#pulls) {
+      const isOwn = pull.registry === reference?.registry && pull.repository === reference?.repository
+      const root = pull.parts.get(target)
+      const named = isOwn ? pull.parts.get(reference?.digest ?? reference?.tag ?? '') : undefined
+      if (root?.kind === 'manifests') root.isStored = true
+      // In a listing, a tag may still name the image that a running pull replaces.
+      if (named !== undefined && (isNew || !isListing)) named.isStored = true
+      for (const request of isOwn && isNew ? [named?.request, root?.request] : [])
+        if (request !== undefined && request.report.startedAtMs >= (latest?.report.startedAtMs ?? 0))
+          latest = request
+    }
+    // Only the latest request has led to the image, so earlier attempts remain incomplete.
+    if (latest !== undefined) latest.outcome = { ...latest.outcome, image: 'stored' }
+  }
+
+  #track(report: RequestReport, earlier: TrackedRequest | undefined, isRunning: boolean): TrackedRequest {
+    const newBytes = report.bytes - (earlier?.report.bytes ?? 0)
+    const request = Object.assign(earlier ?? this.#begin(report), { report, isRunning })
+    const { pull, part } = request
+    if (pull !== undefined && part !== undefined) {
+      pull.lastMs = this.#clock.monotonicMs()
+      pull.summary ??= new PullSummary()
+      this.#update(part, request)
+      if (!isRunning && part.kind === 'manifests' && isFromContainerd(report)) {
+        const name = imageName(pull, part.target)
+        const isPresent = this.store.images.values().some((image) => image.name === name)
+        request.outcome = { image: isPresent ? 'present' : 'absent', ...request.outcome }
+      }
+    }
+    for (const one of this.#listeners) one.requested?.(request, newBytes)
+    return request
+  }
+
+  #update(part: Part, request: TrackedRequest): void {
+    const { report } = request
+    if (!isFromContainerd(report) || report.lazy || (part.kind === 'blobs' && report.method !== 'GET')) return
+    // Threads report in batches, so a request can arrive after the one that resumed it.
+    if (report.startedAtMs < (part.request?.report.startedAtMs ?? 0) && !request.isRunning) return
+    part.isName = report.method === 'HEAD' || (part.isName && !part.isStored)
+    part.isStored = false
+    part.request = request
+    part.activeMs = this.#clock.wallMs()
+  }
+
+  #begin(report: RequestReport): TrackedRequest {
+    const content = report.fromPeer ? undefined : report.content
+    const pull = content && this.#pullOf(report, content)
+    const part = content && pull && this.#partOf(pull, content)
+    return { id: ++this.#lastId, report, isRunning: true, pull, part, outcome: {} }
+  }
+
+  #pullOf(report: RequestReport, { repository, kind, target }: ContentRequest): Pull {
+    const { registry } = report
+    const tag = isTag(target) ? target : undefined
+    const latest = this.#pulls.findLast((one) => one.repository === repository && one.registry === registry)
+    if (latest?.summary !== undefined) {
+      latest.tag ??= tag
+      if (tag === undefined || tag === latest.tag) return latest
+      if (!this.running().some(({ pull }) => pull === latest)) this.#pause(latest)
+    } else if (latest !== undefined && isFromContainerd(report) && !report.lazy && !isStored(latest)) {
+      // Slow downloads from the registry delay a pull's other requests for any time.
+      if (tag === undefined && (kind === 'blobs' || report.method === 'GET')) return latest
+    }
+    const pull: Pull = { registry, repository, tag, lastMs: 0, parts: new Map(), summary: undefined }
+    this.#pulls.push(pull)
+    return pull
+  }
+
+  #partOf(pull: Pull, content: ContentRequest): Part {
+    const { repository, kind, target } = content
+    const known = pull.parts.get(target)
+    if (known?.kind === kind) return known
+    const owner = this.#pulls.find(
+      (one) => one.repository === repository && one.registry === pull.registry && one.parts.has(target),
+    )
+    const taken = owner?.parts.get(target)
+    const download = (isTag(target) ? undefined : this.partsOf(target)[0]?.download) ?? { servedBytes: 0 }
+    const part =
+      taken?.kind === kind
+        ? taken
+        : { repository, kind, target, activeMs: 0, isName: false, isStored: false, download }
+    owner?.parts.delete(target)
+    pull.parts.set(target, part)
+    this.#limit(pull)
+    return part
+  }
+
+  /** Forgets complete pulls first, so that a flood of requests does not evict a slow download. */
+  #limit(current: Pull): void {
+    if (current.parts.size > pullLogLimits.partsPerPull) {
+      const parts = [...current.parts.values()]
+      const oldest = parts.slice(0, -1).find(({ kind }) => kind === 'blobs') ?? parts[0]
+      current.parts.delete(oldest?.target ?? '')
+    }
+    let partCount = this.#pulls.reduce((sum, { parts }) => sum + parts.size, 0)
+    while (this.#pulls.length > pullLogLimits.pulls || partCount > pullLogLimits.parts) {
+      const others = this.#pulls.filter((pull) => pull !== current)
+      const evicted = others.find((pull) => !isUnfinished(pull)) ?? (others[0] as Pull)
+      this.#pause(evicted)
+      this.#pulls.splice(this.#pulls.indexOf(evicted), 1)
+      partCount -= evicted.parts.size
+      // A listed transfer still refers to the pull.
+      evicted.parts.clear()
+    }
+  }
+
+  #pause(pull: Pull): void {
+    const { summary } = pull
+    pull.summary = undefined
+    if (summary !== undefined) for (const one of this.#listeners) one.paused?.(pull, summary)
+  }
+}
+
+/** Starling's own commands send an ID, and may store nothing. */
+const isFromContainerd = ({ registry, id }: RequestReport) => registry !== undefined && id === undefined
+
+/** A download from the registry causes no further request, so it may still be running. */
+const isUnfinished = (pull: Pull) =>
+  !isStored(pull) &&
+  pull.parts.values().some(({ kind, request }) => kind === 'blobs' && request !== undefined)

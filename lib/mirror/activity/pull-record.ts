@@ -1,0 +1,103 @@
+// The record of one pull. `PullLog` writes it, and the transfers, events, traffic figures and diagnostics read it.
+
+import type { TransferView } from '../../base/core/activity-view.ts'
+import { type ContentRequest, isMiss, type RequestReport } from '../../base/core/lookup.ts'
+import { isTag } from '../../base/core/reference.ts'
+import { isRoutineMiss } from '../../base/core/request-reason.ts'
+import type { TrafficKind } from './traffic.ts'
+
+/** One request, from its first report to its last. */
+export interface TrackedRequest {
+  readonly id: number
+  /** The latest report. */
+  report: RequestReport
+  isRunning: boolean
+  /** Both are undefined for a request of another node, and for one without content. */
+  readonly pull: Pull | undefined
+  readonly part: Part | undefined
+  /** The outcome of the pull, as it was after this request. */
+  outcome: Pick<TransferView, 'image' | 'registryProblem'>
+}
+
+/** A tag, manifest or blob. It belongs to the last pull that has requested it, so a retry takes over the earlier attempt's parts. */
+export interface Part extends ContentRequest {
+  /** Containerd's latest request. Those of Starling's commands and of lazy snapshotters do not count, nor does a blob's HEAD. */
+  request?: TrackedRequest
+  /** The last sign of that request's activity, by the wall clock. */
+  activeMs: number
+  /** Containerd sends HEAD only for the tag or digest that names the pull. */
+  isName: boolean
+  /** An image with this tag or digest was stored after that request. */
+  isStored: boolean
+  /** The blob's size, and the last request before it reached the store. */
+  arrival?: { readonly sizeBytes: number; readonly afterId: number }
+  /** Containerd downloads a blob once for all repositories, so the parts with one digest share this object. */
+  readonly download: Download
+}
+
+/** The traffic of one digest that cannot be counted yet. */
+export interface Download {
+  /** The bytes that the mirror has sent since the blob last reached the store. */
+  servedBytes: number
+  /** The source of the other bytes, if the mirror has declined or redirected a request. */
+  rest?: 'peers' | 'registry' | undefined
+  /** The bytes that were served in an outage. They count only once their image is stored. */
+  held?: { readonly kind: TrafficKind; readonly bytes: number; maxBytes: number } | undefined
+}
+
+/** The finished requests of a pull since its last pause. */
+export class PullSummary {
+  bytes = 0
+  /** The number of parts that fell back to the registry. */
+  missed = 0
+  /** The first of those requests whose reason was not routine. */
+  firstFault: RequestReport | undefined
+  /** The tag's request, if it fell back to the registry. The content may still come from the cluster. */
+  tagMiss: RequestReport | undefined
+  /** The blobs whose last response was incomplete, by digest. */
+  readonly broken = new Map<string, RequestReport>()
+  readonly from = new Set<string>()
+
+  /** Returns whether the request was for a part that containerd now downloads from the registry. */
+  add(report: RequestReport, target: string): boolean {
+    if (isMiss(report) && isTag(target)) this.tagMiss = report
+    else if (report.method !== 'GET') return false
+    else if (isMiss(report)) {
+      this.missed++
+      if (!isRoutineMiss(report.reasonCode)) this.firstFault ??= report
+      return true
+    } else {
+      this.bytes += report.bytes
+      for (const peer of report.peers) this.from.add(peer)
+      if (report.incomplete || report.status === 0) this.broken.set(target, report)
+      else this.broken.delete(target)
+    }
+    return false
+  }
+}
+
+/** A local client's pull. A request names only its repository, so it belongs to the latest pull of that repository. */
+export interface Pull {
+  readonly registry: string | undefined
+  readonly repository: string
+  /** Undefined for a pull by digest. */
+  tag: string | undefined
+  /** The monotonic time of its last report. */
+  lastMs: number
+  /** By tag or digest. */
+  readonly parts: Map<string, Part>
+  /** Undefined while the pull sends no requests. */
+  summary: PullSummary | undefined
+}
+
+/** Whether an image was stored after the pull had requested its name or manifest. */
+export const isStored = ({ parts }: Pull): boolean => parts.values().some((part) => part.isStored)
+
+/** Spells a tag or digest as containerd names its image. */
+export function imageName(
+  { registry, repository }: Pick<Pull, 'registry' | 'repository'>,
+  target?: string,
+): string {
+  const name = registry ? `${registry}/${repository}` : repository
+  return target === undefined ? name : `${name}${isTag(target) ? ':' : '@'}${target}`
+}
