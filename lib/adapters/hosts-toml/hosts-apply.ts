@@ -5,11 +5,13 @@ import { readdir, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { diskError, type HostsDisk } from './hosts-disk.ts'
-import { folderMarkerName, isOwnName, keptName, readHostsFile, statOf } from './hosts-folder.ts'
+import { folderMarkerName, keptName, readHostsFile, statOf } from './hosts-folder.ts'
 import type { FoundFolder, HostsText } from './hosts-lookup.ts'
-import type { HostsOperation } from './hosts-plan.ts'
-import { makeCertsDir, removeAtomically, replaceLink, scratchIn, writeAtomically } from './hosts-scratch.ts'
+import { type HostsOperation, mustOpen } from './hosts-plan.ts'
+import { isCertificateName } from './hosts-read.ts'
+import { makeCertsDir, replaceLink, scratchIn, writeAtomically } from './hosts-scratch.ts'
 import { fileName } from './hosts-toml.ts'
+import { removeCreated } from './ignored-files.ts'
 import { standInLink } from './link-paths.ts'
 import { linkFiles } from './stand-ins.ts'
 
@@ -80,12 +82,15 @@ async function write(
   const { folder, state, standIn } = operation
   const dir = join(certsDir, folder)
   if (state === undefined) return createFolder(certsDir, dir, file, disk)
-  if (standIn !== undefined) return writeStandIn(certsDir, standIn, state, file, disk)
-  await writeAtomically(join(dir, fileName), file, disk, async () => {
-    await assertUnchanged(dir, state)
-    await updateBackup(dir, state, disk)
-    await assertUnchanged(dir, state)
-  })
+  if (standIn !== undefined) await writeStandIn(certsDir, standIn, state, file, disk)
+  else
+    await writeAtomically(join(dir, fileName), file, disk, async () => {
+      await assertUnchanged(dir, state)
+      await updateBackup(dir, state, disk)
+      await assertUnchanged(dir, state)
+    })
+  // The earlier file may have relied on the directory to hide its credentials.
+  if (mustOpen(state)) await disk.openFolder(join(certsDir, standIn ?? folder))
 }
 
 /** Creates the directory and its file atomically, because even an empty directory overrides `_default`. */
@@ -161,10 +166,12 @@ async function restore(certsDir: string, state: FoundFolder, disk: HostsDisk): P
   if (link?.isDirectory) return replaceLink(dir, link.text, disk, check)
   const isKept = link !== undefined || (original !== undefined && (await isBackup(backup, original)))
   if (original !== undefined && !isKept) return writeAtomically(path, original, disk, check)
-  const isBare = (await readdir(dir)).every((name) => name === fileName || isOwnName(name))
+  // The operator may have added a certificate since the directory was read.
+  const entries = await readdir(dir, { withFileTypes: true })
+  const isBare = !entries.some((entry) => !entry.isDirectory() && isCertificateName(entry.name))
   await check()
   if (isKept) await disk.rename(backup, path)
-  else if (isCreated && isBare) return removeAtomically(dir, disk)
+  else if (isCreated && isBare) return removeCreated(certsDir, folder, disk)
   else await disk.removeTree(path)
   await disk.sync(dir)
 }

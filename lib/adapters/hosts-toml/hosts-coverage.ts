@@ -13,7 +13,7 @@ import { ownMirror, readConfiguredHosts } from './configured-hosts.ts'
 import { isReadByDocker, readDockerSettings } from './docker-daemon.ts'
 import { visiblePaths, withoutBadFiles } from './hosts-files.ts'
 import { readHosts } from './hosts-folder.ts'
-import { effectiveHosts, type FoundFolder, hostOfFolder } from './hosts-lookup.ts'
+import { effectiveHosts, type FoundFolder, hostOfFolder, isDirectory } from './hosts-lookup.ts'
 import { ownerOf } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 
@@ -88,7 +88,7 @@ export async function wildcardGaps(
   }
   const found = await readHosts(config.certsDir).catch(() => [])
   const isOwn = ownMirror(config)
-  const others = found.filter((state) => {
+  const others = found.filter(isDirectory).filter((state) => {
     const { hosts, server } = effectiveHosts(state)
     const isAlias = state.folder.endsWith(':443') && state.isCreated
     return !isAlias && ![...hosts, server].some(isOwn)

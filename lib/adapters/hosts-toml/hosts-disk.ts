@@ -1,4 +1,4 @@
-import { link, mkdir, open, rename, rm, rmdir, symlink, unlink } from 'node:fs/promises'
+import { chmod, link, mkdir, open, rename, rm, rmdir, symlink, unlink } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
@@ -6,7 +6,10 @@ import { syncFolder } from '../../base/system/replace-file.ts'
 
 /** Individual file system operations, so that tests can simulate a crash between any two. */
 export interface HostsDisk {
+  /** Creates a directory and its parents, which every user can read. */
   makeFolder(path: string): Promise<void>
+  /** Lets every user read a directory. */
+  openFolder(path: string): Promise<void>
   /** Creates a file exclusively with this mode, and fsyncs it. */
   writeNew(path: string, text: string, mode: number): Promise<void>
   /** Creates a hard link. */
@@ -29,14 +32,16 @@ const settleMs = 500
 export const nodeHostsDisk: HostsDisk = {
   async makeFolder(path) {
     try {
-      await mkdir(path, { mode: 0o700 })
+      await mkdir(path)
     } catch (error) {
       if (systemErrorCode(error) !== 'ENOENT') throw error
       // `recursive` would report ENOENT instead of EROFS on a read-only file system.
       await nodeHostsDisk.makeFolder(dirname(path))
-      await mkdir(path, { mode: 0o700 })
+      await mkdir(path)
     }
+    await nodeHostsDisk.openFolder(path)
   },
+  openFolder: (path) => chmod(path, 0o755),
   async writeNew(path, text, mode) {
     await using handle = await open(path, 'wx', 0o600)
     await handle.writeFile(text)

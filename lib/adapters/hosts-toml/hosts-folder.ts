@@ -1,16 +1,18 @@
 // Reads `certs.d`.
 
-import type { Stats } from 'node:fs'
+import type { Dirent, Stats } from 'node:fs'
 import { lstat, readdir, readFile, readlink, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissing, systemErrorCode } from '../../base/core/errors.ts'
 import { isProbeName } from '../../base/core/probe-name.ts'
+import type { ReadFile, ReadFolder } from './folder-origin.ts'
 import { diskError } from './hosts-disk.ts'
 import { type FoundFolder, hostsFolder } from './hosts-lookup.ts'
-import { type ReadFile, type ReadFolder, withOriginals } from './hosts-originals.ts'
-import { fileName, ownerOf } from './hosts-toml.ts'
+import { withOriginals } from './hosts-originals.ts'
+import { isCertificateName } from './hosts-read.ts'
+import { beforeOf, fileName, ownerOf, recordOf } from './hosts-toml.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
-import { linkTarget } from './link-paths.ts'
+import { linkTarget, standInTarget } from './link-paths.ts'
 
 /** No registry host starts with a dot, so containerd ignores these temporary names. */
 export const scratchPrefix = '.starling-'
@@ -23,18 +25,35 @@ export const keptName = 'hosts.toml.kept-by-starling'
 export const createdMarkerName = '.made-by-starling'
 /** Marks a subdirectory that Starling created, in case its hosts.toml is deleted. Versions up to 0.12.0 remove it as a temporary file. */
 export const folderMarkerName = `${scratchPrefix}made`
+/** Begins the name of a directory that was set aside. See ignored-files.ts. */
+export const asidePrefix = '_starling-kept.'
 const maxHostsSizeBytes = 1024 * 1024
+
+/** The directory from which a set-aside one comes. Undefined for any other name. */
+export const asideOwner = (name: string) =>
+  name.startsWith(asidePrefix) ? /^(.+)@[0-9a-f]{6}$/.exec(name.slice(asidePrefix.length))?.[1] : undefined
+
+export const isBackupName = (name: string) => name.replace(/\.\d+$/, '') === keptName
 
 /** Whether a name in `certs.d` or a subdirectory is Starling's. */
 export const isOwnName = (name: string) =>
-  ['.starling', keptName, createdMarkerName].some((start) => name.startsWith(start)) || isProbeName(name)
+  ['.starling', createdMarkerName, asidePrefix].some((start) => name.startsWith(start)) ||
+  isBackupName(name) ||
+  isProbeName(name)
+
+interface ReadEntry extends ReadFolder {
+  /** The names of the operator's entries apart from hosts.toml. */
+  readonly others?: readonly string[]
+  /** The texts of its links, and the strings in its hosts.toml. They can name a file in another directory. */
+  readonly references?: readonly string[]
+}
 
 /**
  * Reads every subdirectory of `certsDir`, and determines what it has without Starling. A missing `certsDir` is treated as empty.
  * @throws StarlingError CONFIG_INVALID
  */
 export async function readHosts(certsDir: string): Promise<FoundFolder[]> {
-  const found: ReadFolder[] = []
+  const found: ReadEntry[] = []
   try {
     for (const entry of await readdir(certsDir, { withFileTypes: true })) {
       if (isOwnName(entry.name)) continue
@@ -51,10 +70,15 @@ export async function readHosts(certsDir: string): Promise<FoundFolder[]> {
     if (systemErrorCode(error) === 'ENOENT') return []
     throw diskError(error, certsDir)
   }
-  return withOriginals(found, isK3sCertsDir(certsDir))
+  const references = found.flatMap(({ references = [] }) => references.filter((path) => path.includes('/')))
+  const isRead = ({ folder, files = [], others = [] }: ReadEntry) =>
+    files.some(isCertificateName) ||
+    others.some((name) => references.some((path) => `${path}/`.includes(`/${folder}/${name}/`)))
+  const read = found.map((dir) => ({ ...dir, isBare: !isRead(dir) }))
+  return withOriginals(read, isK3sCertsDir(certsDir))
 }
 
-async function readEntry(certsDir: string, folder: string, isLink: boolean): Promise<ReadFolder> {
+async function readEntry(certsDir: string, folder: string, isLink: boolean): Promise<ReadEntry> {
   const path = join(certsDir, folder)
   const linkOf = async (name: string) => ({
     text: await readlink(join(certsDir, name)),
@@ -70,24 +94,48 @@ async function readEntry(certsDir: string, folder: string, isLink: boolean): Pro
       : undefined
   const others = entries.filter(({ name }) => name !== fileName && !isOwnName(name))
   const names = entries.map(({ name }) => name)
+  const hosts = await readHostsFile(join(path, fileName))
+  // A stand-in has a link to every entry of its target.
+  const links = isLink || standInTarget(folder) ? [] : entries.filter((entry) => entry.isSymbolicLink())
+  const isClosed = (stats.mode & 0o777) === 0o700
   return {
     folder,
     directoryLink,
-    hosts: await readHostsFile(join(path, fileName)),
+    hosts,
     hostsLink: await fileLink(fileName),
     backup: await readBackup(path, names),
     backupLink: await fileLink(keptName),
     files: others.filter((entry) => !entry.isDirectory()).map(({ name }) => name),
-    isBare: others.length === 0,
+    others: others.map(({ name }) => name),
+    references: [
+      ...(typeof hosts === 'object' ? hosts.text.split(/["']/) : []),
+      ...(await Promise.all(links.map(({ name }) => readlink(join(path, name)).catch(() => '')))),
+    ],
     hasMarker: names.includes(folderMarkerName),
+    isMisjudged: isClosed && (await hasCopyFromCreation(path, folder, others)),
+    isClosed,
     changedMs: stats.ctimeMs,
   }
+}
+
+/** Whether a copy of an earlier hosts.toml, such as `hosts.toml.bak`, shows that Starling created this directory. */
+async function hasCopyFromCreation(
+  dir: string,
+  folder: string,
+  entries: readonly Dirent[],
+): Promise<boolean> {
+  for (const { name } of entries.filter((entry) => entry.name.includes('hosts'))) {
+    const file = await readHostsFile(join(dir, name)).catch(() => undefined)
+    if (typeof file !== 'object' || recordOf(file.text)?.directory !== folder) continue
+    if (beforeOf(file.text) === 'nothing') return true
+  }
+  return false
 }
 
 /** Two nodes of 0.12.0 on one directory could back up each other's files. The operator's is then the latest numbered one. */
 async function readBackup(dir: string, names: readonly string[]): Promise<ReadFile | undefined> {
   const numberOf = (name: string) => Number(name.slice(keptName.length + 1))
-  const numbered = names.filter((name) => name.startsWith(`${keptName}.`))
+  const numbered = names.filter((name) => name !== keptName && isBackupName(name))
   for (const name of [keptName, ...numbered.sort((a, b) => numberOf(b) - numberOf(a))]) {
     const file = await readHostsFile(join(dir, name))
     if (typeof file !== 'object') return undefined

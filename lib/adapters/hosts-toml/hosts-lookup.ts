@@ -50,8 +50,8 @@ export interface FoundFolder {
   readonly backup?: string | undefined
   /** `original` is an edit of another directory's settings, and follows that directory again once both are equal. */
   readonly derivation?: Pick<HostsRecord, 'from' | 'derived'> | undefined
-  /** See `OperatorText.hasLostEdit`. */
-  readonly hasLostEdit?: boolean | undefined
+  /** The directory has the mode 0700, with which versions up to 0.13.0 created theirs. */
+  readonly isClosed?: boolean | undefined
   /** The containerd fork of K3s and RKE2 reads this directory. */
   readonly isK3s?: boolean
 }
@@ -128,6 +128,9 @@ export function hostsInDockerDir(found: FoundFolders, further: FallbackFolders):
     .map(hostOfFolder)
     .filter((host) => isRegistryHost(host) && firstFolder(host, found) === undefined)
 }
+
+/** False for a plain file in `certs.d`, such as a README or an archive. */
+export const isDirectory = ({ files, link, problem }: FoundFolder) => (files ?? link ?? problem) !== undefined
 
 /** Whether Starling wrote the file, even if someone has edited it since. */
 export const isGenerated = (file: FoundFolder['hosts'] | undefined) =>

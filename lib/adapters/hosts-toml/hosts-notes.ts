@@ -7,6 +7,7 @@ import { StarlingError } from '../../base/core/errors.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import type { DockerSettings } from './docker-rules.ts'
+import { hasLostEdit } from './folder-origin.ts'
 import type { RegistryHosts } from './host-entry.ts'
 import type { BadFile } from './hosts-files.ts'
 import { type FoundFolder, hostOfFolder, type PreviousHosts } from './hosts-lookup.ts'
@@ -103,7 +104,7 @@ export function bypassNotes(
 /** Warns about edits that the next update discards. */
 export function lostEditNotes(found: readonly FoundFolder[], certsDir: string): HostsNote[] {
   return found
-    .filter(({ hasLostEdit }) => hasLostEdit)
+    .filter(hasLostEdit)
     .map(({ folder }) =>
       noteOf(
         'warning',

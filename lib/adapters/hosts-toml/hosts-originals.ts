@@ -1,58 +1,32 @@
-// Determines what each directory has without Starling. The operator's last change wins, so the current hosts.toml is the source, and a
-// backup only confirms it.
+// Determines what each directory has without Starling, from its own origin and those of the directories that it depends on.
 
 import { basename } from 'node:path'
+import { type Origin, originOf, type ReadFolder } from './folder-origin.ts'
 import {
   byFolder,
   type FoundFolder,
   finalTarget,
-  type HostsLink,
-  type HostsText,
-  hostOfFolder,
   originalHosts,
   rebasePaths,
   targetsOf,
 } from './hosts-lookup.ts'
 import { readCertificates } from './hosts-read.ts'
-import { beforeOf, inheritedText, linesOf, markPattern, ownerOf, recordOf, textHash } from './hosts-toml.ts'
+import { beforeOf, inheritedText, recordOf } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
-import { operatorLink, standInTarget } from './link-paths.ts'
-import { operatorText, unmarkedText } from './operator-text.ts'
-import { defaultUrlOf } from './registry-hosts.ts'
+import { standInTarget } from './link-paths.ts'
 
-export interface ReadFile extends HostsText {
-  /** Unix times of the last write, and of the last change to the inode. */
-  readonly modifiedMs: number
-  readonly changedMs: number
-}
-
-/** One entry of `certs.d` as it is on the disk. All files are read through their links. */
-export interface ReadFolder extends Pick<FoundFolder, 'folder' | 'files' | 'problem'> {
-  readonly hosts: ReadFile | 'absent' | 'unusable'
-  readonly directoryLink?: HostsLink | undefined
-  readonly hostsLink?: HostsLink | undefined
-  readonly backup?: ReadFile | undefined
-  readonly backupLink?: HostsLink | undefined
-  /** The directory has no entry of the operator's, apart from hosts.toml. */
-  readonly isBare?: boolean
-  readonly hasMarker?: boolean
-  /** The directory's own change time. */
-  readonly changedMs?: number
-}
-
-type FolderOrigin = Pick<FoundFolder, 'original' | 'isCreated' | 'isReplaced' | 'link' | 'hasLostEdit'> & {
+type State = FoundFolder & {
   /** The operator has changed the file since Starling generated it. */
   readonly isEdited?: boolean
 }
-type State = FoundFolder & FolderOrigin
 
 /** Omits the stand-ins, whose changes count for the directories that they represent. */
 export function withOriginals(read: readonly ReadFolder[], isK3s: boolean): FoundFolder[] {
   const own = read.map((dir): State => {
-    const { folder, hosts, files, problem } = dir
+    const { folder, hosts, files, problem, isClosed } = dir
     const liveLink = (dir.directoryLink ?? dir.hostsLink)?.text
     const backup = dir.backupLink === undefined ? dir.backup?.text : undefined
-    return { folder, hosts, files, problem, isK3s, liveLink, backup, ...originOf(dir) }
+    return { folder, hosts, files, problem, isClosed, isK3s, liveLink, backup, ...factsOf(originOf(dir)) }
   })
   const states = withoutInherited(own, read)
   const regular = states.filter(({ folder }) => standInTarget(folder) === undefined)
@@ -61,57 +35,28 @@ export function withOriginals(read: readonly ReadFolder[], isK3s: boolean): Foun
   return withFiles.map((state) => withLinkedDirectory(state, withFiles))
 }
 
-function originOf(dir: ReadFolder): FolderOrigin {
-  const { folder, hosts, directoryLink, hostsLink, backup, backupLink, isBare } = dir
-  const plain = typeof hosts === 'object' ? hosts : undefined
-  if (directoryLink !== undefined) {
-    const text = operatorLink(directoryLink.text)
-    const link = { text, target: directoryLink.target, isDirectory: true }
-    return { link, isReplaced: text !== directoryLink.text, original: plain && withoutOverlay(plain, folder) }
-  }
-  if (hostsLink !== undefined)
-    return { link: { ...hostsLink, isDirectory: false }, original: plain && withoutOverlay(plain, folder) }
-  if (plain === undefined) {
-    const isCreated = hosts === 'absent' && dir.hasMarker === true && isBare
-    return { isCreated, isReplaced: isCreated, isEdited: true }
-  }
-  const owner = ownerOf(plain.text)
-  if (owner === 'foreign') return { original: plain, isEdited: true }
-
-  const record = recordOf(plain.text)
-  const before = beforeOf(plain.text)
-  const { hasLostEdit, ...file } = withoutOverlay(plain, folder, backup)
-  const isEdited = record === undefined ? owner !== 'ours' : textHash(file.text) !== record.hash
-  const common = { isReplaced: true, isEdited, hasLostEdit }
-  if (isEdited) return { ...common, original: file }
-  const hasFile = before === 'file' || record === undefined
-  if (backupLink !== undefined && hasFile && (record?.isLink ?? true))
-    return { ...common, link: { ...backupLink, isDirectory: false }, original: backup }
-  if (record === undefined)
-    return { ...common, original: backup, isCreated: !backup && before === 'nothing' && isBare }
-  // A program that had opened the operator's file before Starling replaced it writes to the backup.
-  const isBackupNewer =
-    backup !== undefined && backupLink === undefined && backup.modifiedMs > plain.changedMs
-  if (hasFile) return { ...common, original: isBackupNewer ? backup : file }
-  const isCopy = record.directory !== folder && standInTarget(folder) === undefined
-  return isCopy
-    ? { ...common, isEdited: true, original: file }
-    : { ...common, isCreated: before === 'nothing' && isBare }
-}
-
-function withoutOverlay(
-  file: HostsText,
-  folder: string,
-  backup?: HostsText,
-): HostsText & { readonly hasLostEdit?: boolean } {
-  if (ownerOf(file.text) === 'foreign') return file
-  const record = recordOf(file.text)
-  if (record === undefined && !linesOf(file.text).some((line) => markPattern.test(line)))
-    return { text: unmarkedText(file.text, backup?.text), mode: file.mode }
-  const host = hostOfFolder(record?.directory ?? folder)
-  return {
-    ...operatorText(file.text, host === '*' ? '' : defaultUrlOf(host)),
-    mode: record?.mode ?? file.mode,
+function factsOf(origin: Origin): Partial<State> {
+  switch (origin.kind) {
+    case 'linkedDirectory':
+      return {
+        original: origin.original,
+        link: { ...origin.link, isDirectory: true },
+        isReplaced: origin.hasStandIn,
+      }
+    case 'linkedFile':
+      return { original: origin.original, link: { ...origin.link, isDirectory: false } }
+    case 'untouched':
+      return { original: origin.original, isEdited: true }
+    case 'emptied':
+      return { isCreated: true, isReplaced: true, isEdited: true }
+    case 'edited':
+      return { original: origin.original, isReplaced: true, isEdited: true }
+    case 'overLink':
+      return { original: origin.original, link: { ...origin.link, isDirectory: false }, isReplaced: true }
+    case 'overFile':
+      return { original: origin.original, isReplaced: true }
+    case 'generated':
+      return { isCreated: origin.isCreated, isReplaced: true }
   }
 }
 
@@ -192,7 +137,6 @@ function withLinkedDirectory(state: State, all: readonly State[]): State {
     files: target?.files,
     // Containerd treats a broken link like a missing directory.
     isCreated: target === undefined || target.isCreated,
-    hasLostEdit: false,
   }
 }
 

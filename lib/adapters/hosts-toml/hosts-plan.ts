@@ -8,6 +8,7 @@ import {
   finalTarget,
   type HostsText,
   hostOfFolder,
+  isDirectory,
   type PreviousHosts,
   previousHosts,
   rebasePaths,
@@ -66,6 +67,8 @@ export interface HostsPlanOptions {
 
 const secretMode = 0o600
 const openMode = 0o644
+/** Credentials can be in a header, and in the user info or the query of a URL. */
+const mayHaveCredentials = /header|[@?]/
 
 /** Plans the operations that make `certs.d` match `desired`. All other directories return to their state without Starling. */
 export function planHosts(
@@ -145,12 +148,19 @@ function planWrite(
     live?.text === file.text &&
     (file.mode === openMode || ((live.mode ?? secretMode) & 0o077) === 0) &&
     standInOf(state) === standIn &&
+    !mustOpen(state) &&
     (state.link !== undefined || state.backup === state.original?.text)
   if (isCurrent) return undefined
   const oldTls = tls === undefined && names(state, namesItself) ? tlsOf(live?.text ?? '') : undefined
   const interim = oldTls === undefined ? undefined : render(entry, content, oldTls, state, context)
   return { type: 'write', folder, state, standIn, file, interim, after: [] }
 }
+
+/** Whether one of Starling's own directories is closed to other users. Docker's client then cannot look for certificates in it. */
+export const mustOpen = (state: FoundFolder) =>
+  state.isClosed === true &&
+  state.isReplaced === true &&
+  (state.isCreated || state.link?.isDirectory) === true
 
 function planRemoval(state: FoundFolder, context: Context): HostsOperation {
   const { folder, hosts } = state
@@ -182,14 +192,17 @@ function render(
   const record = original
     ? { mode: original.mode, isLink: link?.isDirectory === false || undefined, ...state?.derivation }
     : { from: source.from }
+  const base = original?.text ?? header + inheritedText(inherited)
   const text = renderContent(content, original ? 'file' : isCreated ? 'nothing' : 'folder', {
-    base: original?.text ?? header + inheritedText(inherited),
+    base,
     record: { directory: folder, node, ...record },
     mirrorUrl,
     tls,
     isHiddenFromOldVersions: link?.isDirectory === true,
   })
-  const isSecret = secret || tls !== undefined || ((original?.mode ?? openMode) & 0o004) === 0
+  // Every user can enter Starling's directories, whereas the source's directory may be all that hides its credentials.
+  const isExposed = (isCreated || link?.isDirectory) && mayHaveCredentials.test(base)
+  const isSecret = secret || tls !== undefined || isExposed || ((original?.mode ?? openMode) & 0o004) === 0
   return { text, mode: isSecret ? secretMode : openMode }
 }
 
@@ -215,7 +228,7 @@ function inLinkOrder(operations: readonly HostsOperation[], found: readonly Foun
 export function passedBy(desired: readonly RegistryHosts[], current: readonly FoundFolder[]): string[] {
   if (!desired.some(({ registry }) => registry === '*')) return []
   const wanted = new Set(desired.map(({ folder }) => folder))
-  return current.flatMap(({ folder, isCreated }) => {
+  return current.filter(isDirectory).flatMap(({ folder, isCreated }) => {
     const host = hostOfFolder(folder)
     const isCovered = [folder, ...targetsOf(current, folder)].some((name) => wanted.has(name))
     return !isCovered && !isCreated && isRegistryHost(host) && isShareable(host) ? [folder] : []

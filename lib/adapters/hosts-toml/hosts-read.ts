@@ -70,6 +70,9 @@ export function readHostsToml(text: string, isK3s = false): ConfiguredHosts | In
   }
 }
 
+/** Whether containerd loads a file of this name in a directory without hosts.toml. It loads a `.key` only with its `.cert`. */
+export const isCertificateName = (name: string) => /\.ce?rt$/.test(name)
+
 /** Interprets Docker-style certificate file names, as containerd does in a directory without hosts.toml. */
 export function readCertificates(names: readonly string[]): ConfiguredHosts {
   const sorted = names.toSorted()

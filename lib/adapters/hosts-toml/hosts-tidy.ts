@@ -6,11 +6,20 @@ import { ignoreMissing, type StarlingError } from '../../base/core/errors.ts'
 import { isProbeName } from '../../base/core/probe-name.ts'
 import { isUnchanged } from './hosts-apply.ts'
 import { diskError, type HostsDisk } from './hosts-disk.ts'
-import { folderMarkerName, keptName, readHosts } from './hosts-folder.ts'
+import {
+  asideOwner,
+  createdMarkerName,
+  folderMarkerName,
+  isBackupName,
+  keptName,
+  readHosts,
+  statOf,
+} from './hosts-folder.ts'
 import type { FoundFolder } from './hosts-lookup.ts'
 import { standInOf } from './hosts-originals.ts'
 import { isAbandoned, removeAtomically, scratchOwner } from './hosts-scratch.ts'
 import { recordOf } from './hosts-toml.ts'
+import { returnEntries } from './ignored-files.ts'
 import { standInTarget } from './link-paths.ts'
 import { copyNames, oldLinkNames } from './mirror-files.ts'
 import { passOnFiles } from './stand-ins.ts'
@@ -31,7 +40,7 @@ async function inEachFolder(
   return errors
 }
 
-/** Removes the temporary files of interrupted runs, and passes on the changes in stand-ins. */
+/** Removes the temporary files of interrupted runs, passes on the changes in stand-ins, and returns entries that were set aside. */
 export async function prepareHosts(certsDir: string, disk: HostsDisk): Promise<StarlingError[]> {
   const clear = async (dir: string) => {
     for (const name of await readdir(dir))
@@ -41,6 +50,7 @@ export async function prepareHosts(certsDir: string, disk: HostsDisk): Promise<S
   await clear(certsDir).catch(() => {})
   return inEachFolder(certsDir, async (folder, dir) => {
     if (scratchOwner(folder) !== undefined) return
+    if (asideOwner(folder) !== undefined) return returnEntries(dir, disk)
     await clear(dir)
     if (standInTarget(folder) !== undefined) await passOnFiles(certsDir, folder, disk)
   })
@@ -60,6 +70,7 @@ export async function tidyHosts(
   const present = await readdir(certsDir).catch((): string[] => [])
   const tlsFiles = unusedTls.filter((name) => present.includes(name)).map((name) => join(certsDir, name))
   const errors = await inEachFolder(certsDir, async (folder, dir) => {
+    if (asideOwner(folder) !== undefined) return returnEntries(dir, disk)
     const target = standInTarget(folder)
     if (target !== undefined) {
       const isUsed = found.some(
@@ -81,6 +92,9 @@ export async function tidyHosts(
     if (!mentions(state, oldLinkNames))
       tlsFiles.push(...oldLinkNames.filter((name) => names.includes(name)).map((name) => join(dir, name)))
   })
+  // Versions up to 0.13.0 created `certs.d` with this mode.
+  if (present.includes(createdMarkerName) && (((await statOf(certsDir))?.mode ?? 0) & 0o777) === 0o700)
+    await disk.openFolder(certsDir).catch((error) => errors.push(diskError(error, certsDir)))
   if (tlsFiles.length > 0) await disk.settle()
   for (const path of tlsFiles)
     await disk.removeTree(path).catch((error) => errors.push(diskError(error, path)))
@@ -93,7 +107,7 @@ const mentions = ({ hosts, problem }: FoundFolder, names: readonly string[]) =>
 
 function isUnused(name: string, { isReplaced, isCreated, original, link, hosts }: FoundFolder): boolean {
   if (name === folderMarkerName) return !isCreated
-  if (!name.startsWith(keptName)) return false
+  if (!isBackupName(name)) return false
   const isNeeded = isReplaced === true && (original !== undefined || link !== undefined)
   // The file of an earlier version may still depend on a numbered backup.
   const isOld = typeof hosts === 'object' && recordOf(hosts.text) === undefined

@@ -183,6 +183,9 @@ const headerValue = (text: string, prefix: string) =>
     ?.slice(prefix.length)
     .trimEnd()
 
+/** The file of a stand-in has no checksum, and so counts as `modified`. */
+export const hasChecksum = (text: string) => headerValue(text, hashPrefix) !== undefined
+
 /** Reads the previous state from the header. Files without that line count as `nothing`. */
 export function beforeOf(text: string): HostsBefore {
   const recorded = headerValue(text, beforePrefix)

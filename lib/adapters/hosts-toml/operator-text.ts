@@ -52,7 +52,7 @@ export function operatorText(generated: string, defaultUrl: string): OperatorTex
   const record = recordOf(generated)
   const before = parseToml(text)
   const content = withoutMirror(structuredClone(before ?? {}), namesItself)
-  const hasLostEdit = before !== undefined && !adoptEdits(content, sections, defaultUrl)
+  const hasLostEdit = before !== undefined && !adoptEdits(content, sections, lines, defaultUrl)
   const patched = before === undefined || isDeepStrictEqual(content, before) ? text : patchToml(text, content)
   const ended = record?.lacksFinalNewline ? patched.replace(/\n$/, '') : patched
   return { text: record?.hasByteOrderMark ? `\ufeff${ended}` : ended, hasLostEdit }
@@ -202,7 +202,12 @@ function decoded(json: string): string {
  * operator's, so that no value of registries.yaml becomes theirs.
  * @returns whether all edits have been applied
  */
-function adoptEdits(content: HostFields, sections: readonly Section[], defaultUrl: string): boolean {
+function adoptEdits(
+  content: HostFields,
+  sections: readonly Section[],
+  ownLines: readonly string[],
+  defaultUrl: string,
+): boolean {
   const serverUrl = () => String(content.server || defaultUrl)
   const urlMark = (url: string) => markOf(['server', url])
   const keyOf = (mark: string) => Object.keys(hostsOf(content)).find((url) => urlMark(url) === mark)
@@ -233,7 +238,8 @@ function adoptEdits(content: HostFields, sections: readonly Section[], defaultUr
     const typed = Object.entries(parseToml(textOf(section.typed)) ?? {})
     const mark = section.path.length === 0 ? serverMark : section.mark
     if (mark === 'mirror' || url === '') {
-      isComplete &&= section.typed.length === 0
+      // `sed` on every matching line has also changed the operator's own, so nothing is lost.
+      isComplete &&= section.typed.every((line) => ownLines.includes(line))
       continue
     }
     const isRenamed =

@@ -12,6 +12,7 @@ export function dyingDisk(failAt: number): { readonly disk: HostsDisk; steps(): 
   }
   const disk: HostsDisk = {
     makeFolder: guard(nodeHostsDisk.makeFolder),
+    openFolder: guard(nodeHostsDisk.openFolder),
     writeNew: guard(nodeHostsDisk.writeNew),
     link: guard(nodeHostsDisk.link),
     symlink: guard(nodeHostsDisk.symlink),

@@ -37,7 +37,8 @@ function tablesIn(dir: string): [url: string, Table][] {
   } catch {
     // Containerd ignores an invalid file.
   }
-  return [['', { ca: readdirSync(dir).filter((name) => name.endsWith('.crt')) }]]
+  const files = readdirSync(dir, { withFileTypes: true }).filter((entry) => !entry.isDirectory())
+  return [['', { ca: files.map(({ name }) => name).filter((name) => name.endsWith('.crt')) }]]
 }
 
 /** The hosts that containerd tries for a registry, in order. */

@@ -3,7 +3,7 @@
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { textAt } from './endpoints.ts'
-import { type OperatorStep, templates } from './steps.ts'
+import { type OperatorStep, strays, templates } from './steps.ts'
 
 export const isLink = (path: string) =>
   fs.lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink() === true
@@ -90,6 +90,19 @@ export function operate(certsDir: string, step: OperatorStep, number: number, ca
       remove(dir)
       fs.symlinkSync(source, dir)
     },
+    'leave a stray'() {
+      if (!('name' in step) || !fs.existsSync(file)) return
+      const [path, kind] = [join(dir, step.name), strays[step.name]]
+      if (fs.lstatSync(path, { throwIfNoEntry: false }) !== undefined) return
+      if (kind === 'file') fs.writeFileSync(path, 'stray')
+      else if (kind === 'broken link') fs.symlinkSync('root@node.1', path)
+      else if (kind === 'copy') fs.copyFileSync(file, path)
+      else {
+        fs.mkdirSync(path)
+        fs.copyFileSync(file, join(path, 'hosts.toml'))
+      }
+    },
+    'delete a stray': () => 'name' in step && fs.existsSync(dir) && remove(join(dir, step.name)),
     'back up'() {
       remove(`${certsDir}.backup`)
       copy(certsDir, `${certsDir}.backup`, (name) => !/^\.starling.*\.pem$/.test(name))

@@ -1,10 +1,14 @@
-import type { Step } from './steps.ts'
+import { type Step, strays } from './steps.ts'
 
 const update: Step = { do: 'update', node: 0, killAt: undefined }
-const cache: Step = { do: 'write', in: 'a.test', text: 'cache', inPlace: false }
+const cache = { do: 'write', in: 'a.test', text: 'cache', inPlace: false } as const
 const mirrorAll: Step = { do: 'change registries.yaml', to: 'all' }
 const begin = [cache, mirrorAll, update]
 const link: Step = { do: 'link the directory', from: 'a.test', in: 'b.test' }
+
+const inherited: Step[] = [{ ...cache, in: '_default' }, mirrorAll, update]
+const names = Object.keys(strays) as (keyof typeof strays)[]
+const leaveStrays = names.map((name): Step => ({ do: 'leave a stray', in: 'c.test', name }))
 
 /** Histories that have failed before. */
 export const samples: Readonly<Record<string, readonly Step[]>> = {
@@ -46,6 +50,21 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
     mirrorAll,
     { do: 'change each password' },
     { do: 'delete the directory', in: '_default' },
+    update,
+  ],
+  'an editor opens a copy of _default, and quits': [
+    ...inherited,
+    { do: 'leave a stray', in: 'c.test', name: '.hosts.toml.swp' },
+    update,
+    { do: 'delete a stray', in: 'c.test', name: '.hosts.toml.swp' },
+    update,
+  ],
+  'files that containerd ignores stay beside a copy of _default': [
+    ...inherited,
+    ...leaveStrays,
+    update,
+    { do: 'pause', node: 0, killAt: undefined },
+    { do: 'change the address', in: '_default' },
     update,
   ],
   'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],

@@ -25,7 +25,19 @@ export const settings = {
   none: 'mirrors: {}',
 } as const
 
+/** Entries that containerd ignores, as editors, backups and tools leave them beside a hosts.toml. */
+export const strays = {
+  '.hosts.toml.swp': 'file',
+  'hosts.toml.bak': 'copy',
+  'hosts.toml.kept-by-starling.old': 'file',
+  '.#hosts.toml': 'broken link',
+  'unused.key': 'file',
+  'earlier.crt': 'directory',
+} as const
+
 export type OperatorStep =
+  /** Only the managed directory gets these entries, because they must change nothing. */
+  | { do: 'leave a stray' | 'delete a stray'; in: Directory; name: keyof typeof strays }
   | { do: 'write'; in: Directory; text: keyof typeof templates; inPlace: boolean }
   /** Runs `sed -i`, on one file or on all. */
   | { do: 'change the password' | 'change the address'; in: Directory | 'all' }
@@ -84,6 +96,14 @@ const step: fc.Arbitrary<Step> = fc.oneof(
       do: one('copy the file', 'copy the directory', 'link the file', 'link the directory'),
       from: directory,
       in: directory,
+    }),
+  ),
+  weighted(
+    3,
+    fc.record({
+      do: one('leave a stray', 'leave a stray', 'delete a stray'),
+      in: directory,
+      name: keysOf(strays),
     }),
   ),
   weighted(1, fc.record({ do: one('make read-only'), in: directory })),

@@ -11,7 +11,7 @@ import { initTrust } from '../../../../lib/cluster/trust/init.ts'
 import { tempFolder } from '../../../support/temp-folder.ts'
 import { type Endpoint, endpointsOf, isMirror, isUsableTls, textAt } from './endpoints.ts'
 import { isBrokenLink, isLink, isPossible, operate } from './operator.ts'
-import { type OperatorStep, registries, type StarlingStep, type Step, settings } from './steps.ts'
+import { type OperatorStep, registries, type StarlingStep, type Step, settings, strays } from './steps.ts'
 
 export interface Directories {
   readonly control: string
@@ -87,6 +87,7 @@ export async function startHistories() {
         }
       return {
         makeFolder: guard((path) => fs.mkdirSync(path)),
+        openFolder: guard(nodeHostsDisk.openFolder),
         writeNew: guard((path, text, mode) => fs.writeFileSync(path, text, { flag: 'wx', mode })),
         link: guard((from, to) => fs.linkSync(from, to)),
         symlink: guard((text, path) => fs.symlinkSync(text, path)),
@@ -179,6 +180,7 @@ export async function startHistories() {
         return
       }
       if (step.do === 'make writable' || step.do === 'restore') readOnly = undefined
+      if ('name' in step) return operate(managed, step, number, caPem)
       if (!isPossible(control, step) || hasLoop(control)) return
       if (step.do === 'make read-only') {
         readOnly = step.in
@@ -266,9 +268,12 @@ function assertSameEndpoints(
     )
 }
 
+/** Omits the strays, and the directories that exist only for them. */
 function treeOf(dir: string, prefix = ''): Record<string, { text?: string; mode?: number }> {
   const entries = fs.readdirSync(dir, { withFileTypes: true }).flatMap((entry) => {
     const [path, name] = [join(dir, entry.name), prefix + entry.name]
+    if (entry.name in strays) return []
+    if (entry.name.startsWith('_starling-kept.')) return Object.entries(treeOf(path, `${name}/`))
     if (entry.isSymbolicLink()) return [[name, { text: `-> ${fs.readlinkSync(path)}` }]]
     if (entry.isDirectory()) return [[name, {}], ...Object.entries(treeOf(path, `${name}/`))]
     return [[name, { text: textAt(path), mode: fs.statSync(path).mode & 0o777 }]]
