@@ -1,10 +1,8 @@
 /** `npm run docs:commands` also generates docs/reference/plugin.md, from the help text of the kubectl plugin. */
-import { execFileSync } from 'node:child_process'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { createInstaller } from '../lib/tools/cli/installer/main.ts'
-import { createProgram } from '../lib/tools/cli/main.ts'
 import { helpOf } from './command-reference.ts'
+import { differences, pluginParsers, pluginUsage } from './plugin-help.ts'
 import { projectDir } from './project.ts'
 
 export const pluginReferenceFile = join(projectDir, 'docs/reference/plugin.md')
@@ -15,22 +13,11 @@ const introduction = `# kubectl starling
 
 The kubectl plugin runs Starling's commands in its pods, from a Linux or macOS workstation. To enable it, add a clone's \`bin\` directory to your \`PATH\`,
 or copy the script \`bin/kubectl-starling\` there. Only \`install\`, \`uninstall\`, \`pause\`, \`resume\`, \`rollback\` and \`repair\` need Node.js and the rest of the clone or package.
-Those six prompt on a terminal, unless you pass \`--yes\`. Each command's \`--help\` may add examples.
+Those six prompt on a terminal, unless you pass \`--yes\`. Each command's \`--help\` works without a cluster, and may add examples.
 
 You need the \`edit\` role in Starling's namespace, which amounts to [root on every node](security-review.md).
 \`import\` and \`remove\` need a plugin of the same version as the pods.`
 
-/** What the plugin's script changes about a command that it runs in a pod. */
-const differences: Readonly<Record<string, string>> = {
-  status:
-    'It covers the cluster unless you pass `--node`, and fails if Starling is paused, or if a pod is missing, unready or outdated. `--wait` also waits for the rollout',
-  dashboard: 'It forwards the port to your workstation until you press Ctrl-C',
-  spread: 'It reads `--filename` on your workstation. With that option, Ctrl-C does not cancel the pulls',
-  export: 'It reads `--filename` and saves the archive on your workstation',
-  'support-bundle': "It adds the pod's log, and saves the file on your workstation",
-}
-
-const silent = { write() {}, note() {}, setExitCode() {} }
 const textBlock = (text: string) => `\`\`\`text\n${text}\`\`\``
 
 /** Omits the examples, and the options that the usage text or the introduction describes. */
@@ -40,31 +27,15 @@ const shortened = (help: string) =>
     .replace(/^ {2}(?:-h, --help|-n, --namespace|-y, --yes +do not prompt on a terminal$).*\n/gm, '')
     .replace(/\nExamples:\n.*/s, '')
 
-export const pluginUsage = () =>
-  execFileSync('sh', [join(projectDir, 'bin/kubectl-starling')], { encoding: 'utf8' })
-
-/** The commands of the usage text, each with its parser. `isOwn` marks those whose options differ from a node's. */
-export function pluginCommands(usage: string) {
-  const { commands } = createProgram(silent)
-  const steps = commands.find((command) => command.name() === 'plugin')?.commands ?? []
-  const own = [...createInstaller(silent).commands, ...steps]
-  return [...usage.matchAll(/^ {2}([a-z][\w-]*) /gm)].map(([, name = '']) => {
-    const command = [...own, ...commands].find((candidate) => candidate.name() === name)
-    if (command === undefined) throw new Error(`the plugin lists the unknown command ${name}`)
-    return { name, command, isOwn: own.includes(command) }
-  })
-}
-
 /** Returns the Markdown of the complete page. */
 export function pluginReference(): string {
-  const usage = pluginUsage()
-  const commands = pluginCommands(usage)
+  const commands = pluginParsers()
   const sections = commands
-    .filter(({ isOwn }) => isOwn)
+    .filter(({ runner }) => runner !== 'pod')
     .flatMap(({ name, command }) => [`## kubectl starling ${name}`, textBlock(shortened(helpOf(command)))])
   const links = (isDifferent: boolean) =>
     commands
-      .filter(({ isOwn, name }) => !isOwn && name in differences === isDifferent)
+      .filter(({ runner, name }) => runner === 'pod' && name in differences === isDifferent)
       .map(({ name }) => ({ name, link: `[\`${name}\`](commands.md#starling-${name})` }))
   const rows = links(true).map(({ name, link }) => `| ${link} | ${differences[name]} |`)
   const same = links(false).map(({ link }) => link)
@@ -73,7 +44,7 @@ export function pluginReference(): string {
     `These commands work as on a node: ${same.join(', ')}. The others have the same options, and these differences:`,
     ['| Command | Difference in the plugin |', '|---|---|', ...rows].join('\n'),
   ]
-  return `${[introduction, textBlock(usage), ...sections, ...others].join('\n\n')}\n`
+  return `${[introduction, textBlock(pluginUsage), ...sections, ...others].join('\n\n')}\n`
 }
 
 if (import.meta.main) await writeFile(pluginReferenceFile, pluginReference())

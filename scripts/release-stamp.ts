@@ -5,11 +5,11 @@ import { runOrFail } from '../spec/support/processes.ts'
 
 /** The files that `npm version` updates. */
 const packageFiles = ['package.json', 'package-lock.json']
-const textFiles = ['README.md', 'Dockerfile', 'docs/**/*.md', 'deploy/**/*.*']
+const textFiles = ['README.md', 'Dockerfile', 'bin/kubectl-starling', 'docs/**/*.md', 'deploy/**/*.*']
 
 /** Matches Starling's version in artifact names, version keys and sample output, but not other programs' versions. */
 function placesOf(version: string): RegExp {
-  const before = String.raw`starling[-:]|starling-chart-|^plan: +\w+ Starling |^versions: +|^node-\d\*? +healthy +|ARG VERSION=|^version: |^appVersion: |newTag: |kubernetes\.io/version: "`
+  const before = String.raw`starling[-:]|starling-chart-|kubectl-starling |^plan: +\w+ Starling |^versions: +|^node-\d\*? +healthy +|ARG VERSION=|^version: |^appVersion: |newTag: |kubernetes\.io/version: "`
   return new RegExp(String.raw`(?<=${before})${RegExp.escape(version)}(?=\.tgz|["'\`\s})]|$)`, 'gm')
 }
 

@@ -3,20 +3,7 @@ import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { adviseForProcess } from '../../base/system/deployment-kind.ts'
 import { version } from '../../base/system/version.ts'
 import { type CliContext, exitCodeOf, exitCodes } from './context.ts'
-
-/** Reformats a Commander error as a single line without the "error:" prefix. */
-function oneLine(text: string): string {
-  return text
-    .trim()
-    .replace(/^error: /, '')
-    .replaceAll(/\s*\n\s*/g, ' ')
-    .replace(/\.$/, '')
-}
-
-/** Prints Commander's errors, with a pointer to the help of a command. */
-export function usageErrors(context: CliContext, command: string): (text: string) => void {
-  return (text) => context.note(`starling: ${oneLine(text)}; see ${command} --help`)
-}
+import { pointToOwnHelp, requireKnownCommand } from './usage-errors.ts'
 
 /** Creates the root of the command tree, without commands. */
 export function emptyProgram(context: CliContext, name = 'starling'): Command {
@@ -30,7 +17,6 @@ export function emptyProgram(context: CliContext, name = 'starling'): Command {
     .configureOutput({
       writeOut: (text) => context.write(text),
       writeErr: (text) => context.note(text.trimEnd()),
-      outputError: usageErrors(context, name),
     })
     .addHelpText(
       'after',
@@ -45,9 +31,12 @@ export async function runProgram(
   context: CliContext,
 ): Promise<void> {
   adviseForProcess()
+  pointToOwnHelp(program, context)
+  const words = argv[0] === 'help' ? [...argv.slice(1), '--help'] : argv
   try {
-    if (argv.length === 0) program.outputHelp()
-    else await program.parseAsync([...argv], { from: 'user' })
+    requireKnownCommand(program, words)
+    if (words.length === 0) program.outputHelp()
+    else await program.parseAsync([...words], { from: 'user' })
   } catch (error) {
     if (error instanceof CommanderError) {
       context.setExitCode(error.exitCode === 0 ? exitCodes.ok : exitCodes.usage)

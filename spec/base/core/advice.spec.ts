@@ -11,6 +11,7 @@ import { advice, adviseFor, commandPattern } from '../../../lib/base/core/advice
 import { problemCatalog } from '../../../lib/base/core/problems.ts'
 import { createInstaller } from '../../../lib/tools/cli/installer/main.ts'
 import { createProgram } from '../../../lib/tools/cli/main.ts'
+import { pluginCommands } from '../../../lib/tools/cli/plugin-commands.ts'
 import { projectDir } from '../../support/project.ts'
 
 const read = (path: string) => readFileSync(join(projectDir, path), 'utf8')
@@ -18,8 +19,6 @@ const configOf = (document: unknown) =>
   parseConfig(JSON.stringify(document), '/srv/node.yaml', { hostname: 'node-1' })
 const ajv = new Ajv({ strict: false, unicodeRegExp: false, allErrors: true, code: { optimize: false } })
 const validateValues = ajv.compile(JSON.parse(read('deploy/helm/starling/values.schema.json')))
-const pluginCommands = read('bin/kubectl-starling').match(/(?<=^ {2})[a-z-]+(?= {2,}[A-Z])/gm)
-const installerCommands = ['install', 'uninstall', 'pause', 'resume', 'rollback', 'repair']
 const sources = globSync('lib/**/*.ts', { cwd: projectDir }).map((path) => ({ path, text: read(path) }))
 
 const nested = (path: string, value: unknown) =>
@@ -44,10 +43,11 @@ function assertPluginAccepts(line: string): void {
     .split(' ')
     .slice(2)
   const [name = ''] = words
-  assert.ok(pluginCommands?.includes(name), `the plugin has no command ${name}`)
-  if (name === 'import' || name === 'remove')
-    assertParses(createProgram, ['plugin', ...words, '--step=a', '--id=a'])
-  else assertParses(installerCommands.includes(name) ? createInstaller : createProgram, words)
+  const [runner] = pluginCommands.get(name) ?? []
+  assert.ok(runner, `the plugin has no command ${name}`)
+  if (runner === 'steps') assertParses(createProgram, ['plugin', ...words, '--step=a', '--id=a'])
+  else if (runner === 'script') assert.deepEqual(words, [name])
+  else assertParses(runner === 'installer' ? createInstaller : createProgram, words)
   for (const [, path = '', text = ''] of line.matchAll(/--set\S* '?([a-z][^=]*)=([^\s']*)/g)) {
     const value = parse(text.replace(/^\{(.+)\}$/, '[$1]'))
     if (value === null) assertChartHas(path)
@@ -155,7 +155,7 @@ describe('the commands and settings in fixes', () => {
 
   it('are never written out in code that runs in a pod', () => {
     const literal = new RegExp(
-      `^(?!\\s*/?[*/]).*\\b(?:run|see|use):? starling (?:configure|${pluginCommands?.join('|')})\\b`,
+      `^(?!\\s*/?[*/]).*\\b(?:run|see|use):? starling (?:configure|${[...pluginCommands.keys()].join('|')})\\b`,
       'im',
     )
     const hostOnly = /supervisor|host-installer|commands\/(?:un)?install/

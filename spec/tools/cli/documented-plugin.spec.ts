@@ -2,12 +2,8 @@ import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
-import {
-  pluginCommands,
-  pluginReference,
-  pluginReferenceFile,
-  pluginUsage,
-} from '../../../scripts/plugin-reference.ts'
+import { pluginParsers, pluginScript, pluginScriptFile } from '../../../scripts/plugin-help.ts'
+import { pluginReference, pluginReferenceFile } from '../../../scripts/plugin-reference.ts'
 import { projectDir } from '../../support/project.ts'
 
 /** The plugin's script consumes these options itself. */
@@ -17,8 +13,12 @@ it("the plugin's reference matches its help text", () => {
   assert.equal(readFileSync(pluginReferenceFile, 'utf8'), pluginReference(), 'run npm run docs:commands')
 })
 
+it("the help in the plugin's script is current", () => {
+  assert.ok(readFileSync(pluginScriptFile, 'utf8') === pluginScript(), 'run npm run docs:commands')
+})
+
 it('the manual uses only commands and options that the plugin has', () => {
-  const commands = pluginCommands(pluginUsage())
+  const commands = pluginParsers()
   const uses = globSync(['*.md', 'docs/**/*.md'], { cwd: projectDir }).flatMap((page) => [
     ...readFileSync(join(projectDir, page), 'utf8').matchAll(
       /(?:^|`|[$|] |bin\/)kubectl[ -]starling ([a-z][\w-]*)([^`|#\n]*)/gm,

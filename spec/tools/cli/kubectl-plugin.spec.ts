@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict'
+import { copyFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
-import { fakeKubectl } from '../../support/fake-kubectl.ts'
+import { version } from '../../../lib/base/system/version.ts'
+import { pluginParsers } from '../../../scripts/plugin-help.ts'
+import { fakeKubectl, pluginFile } from '../../support/fake-kubectl.ts'
+import { runToEnd } from '../../support/processes.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 async function withPod(test: TestContext, starling: string) {
@@ -10,6 +15,69 @@ async function withPod(test: TestContext, starling: string) {
   await kubectl.setPods(['a'])
   return kubectl
 }
+
+/** Runs a copy of the script, without the clone. Its kubectl lists these namespaces with Starling, and no other object. */
+async function alone(test: TestContext, namespaces = '') {
+  const folder = await tempFolder('plugin')
+  test.after(() => folder[Symbol.asyncDispose]())
+  const [script, kubectl] = [join(folder.path, 'kubectl-starling'), join(folder.path, 'kubectl')]
+  await copyFile(pluginFile, script)
+  await writeFile(kubectl, `#!/bin/sh\ncase $* in *--all-namespaces*) echo ${namespaces} ;; esac`, {
+    mode: 0o755,
+  })
+  const env = { PATH: `${folder.path}:/usr/bin:/bin` }
+  return (line: string) => runToEnd(script, line.split(' '), { env })
+}
+
+describe("the plugin's script alone", () => {
+  it('prints the help of every command and subcommand, and its version', async (test) => {
+    const plugin = await alone(test)
+    const paths = pluginParsers().flatMap(({ name, command }) => [
+      name,
+      ...command.commands.map((child) => `${name} ${child.name()}`),
+    ])
+    assert.ok(paths.includes('config show'))
+    for (const path of paths) {
+      const { code, stdout, stderr } = await plugin(`${path} --help`)
+      assert.deepEqual([code, stderr], [0, ''], path)
+      assert.ok(stdout.startsWith(`Usage: kubectl starling ${path} [options]`), stdout)
+      assert.doesNotMatch(stdout, /\$ starling |^#/m)
+    }
+    for (const line of ['help where', 'where alpine -h'])
+      assert.match((await plugin(line)).stdout, /^Usage: kubectl starling where /)
+    assert.equal((await plugin('--version')).stdout, `kubectl-starling ${version}\n`)
+  })
+
+  it('points from a wrong command line to the right one', async (test) => {
+    const plugin = await alone(test)
+    for (const [line, pointer] of [
+      ['stauts', /mean status\?/],
+      ['Status --help', /mean status\?/],
+      ['dash', /mean dashboard\?/],
+      ['config shwo --help', /mean show\?.* kubectl starling config --help$/m],
+      ['upgrade -n mirror', / kubectl starling install -n mirror$/m],
+      ['token', /see starling token --help$/m],
+      ['import --copies', / kubectl starling import --help$/m],
+      ['--wrong status', / kubectl starling --help$/m],
+      ['x.*', /x\.\*; see kubectl starling --help$/m],
+    ] as const) {
+      const { code, stdout, stderr } = await plugin(line)
+      assert.deepEqual([code, stdout], [2, ''], line)
+      assert.match(stderr, pointer)
+    }
+  })
+
+  it('names the next step in a namespace without Starling', async (test) => {
+    for (const [namespaces, step] of [
+      ['', /run kubectl starling install\b/],
+      ['mirror', /add -n mirror$/m],
+    ] as const) {
+      const { code, stderr } = await (await alone(test, namespaces))('status')
+      assert.equal(code, 3)
+      assert.match(stderr, step)
+    }
+  })
+})
 
 describe('the kubectl plugin', () => {
   it("passes kubectl's options to kubectl unchanged, and none into the pod", async (test) => {

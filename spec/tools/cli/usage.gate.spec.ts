@@ -66,6 +66,10 @@ describe('the help', () => {
     assert.match(run.stdout, /^Usage: starling [\s\S]*Troubleshoot:[\s\S]*Exit codes:/)
   })
 
+  it('also follows the word help', async () => {
+    assert.deepEqual(await runCli('help', 'trust', 'init'), await runCli('trust', 'init', '--help'))
+  })
+
   it('of a command goes to standard output with code 0', async () => {
     const run = await runCli('where', '--help')
     assert.deepEqual([run.code, run.stderr], [0, ''])
@@ -78,13 +82,20 @@ describe('invalid usage', () => {
     [['statsu'], "starling: unknown command 'statsu' (Did you mean status?); see starling --help"],
     [
       ['peers', '--outptu', 'json'],
-      "starling: unknown option '--outptu' (Did you mean --output?); see starling --help",
+      "starling: unknown option '--outptu' (Did you mean --output?); see starling peers --help",
     ],
-    [['where'], "starling: missing required argument 'query'; see starling --help"],
+    [['where'], "starling: missing required argument 'query'; see starling where --help"],
     [
       ['peers', '-o', 'xml'],
-      "starling: option '-o, --output <format>' argument 'xml' is invalid. Allowed choices are table, json, yaml; see starling --help",
+      "starling: option '-o, --output <format>' argument 'xml' is invalid. Allowed choices are table, json, yaml; see starling peers --help",
     ],
+    [['stauts', '--help'], /Did you mean status\?/],
+    [['peers', 'relase', 'a'], /Did you mean release\?.* starling peers --help$/],
+    [['trust', 'init', '--dir=x', '--node=a', '--wrong'], / starling trust init --help$/],
+    [['plugin', 'remove', '--step=a', '--id=a'], / kubectl starling remove --help$/],
+    [['pause'], / kubectl starling pause$/],
+    [['rolback'], / kubectl starling rollback$/],
+    [['upgrade'], / kubectl starling install;/],
     [
       ['trust', 'init', '--dir', 'x', '--node', 'a=b=c'],
       /^starling: --node "a=b=c": .*NAME=address,address$/,

@@ -85,7 +85,8 @@ function assertChanged({ changes, output }: Outcome, expected: readonly string[]
 async function commandsWith(t: TestContext, ...flags: readonly string[]): Promise<Set<string>> {
   const installer = await import('../../../lib/tools/cli/installer/main.ts')
   const parse = t.mock.method(Command.prototype, 'parseAsync', async () => {})
-  for (const program of [main, installer.main]) await runInProcess(program, ['any', 'command'])
+  await runInProcess(main, ['--help'])
+  await runInProcess(installer.main, ['installer', '--help'])
   const namesIn = (command: Command, name = command.name()): string[] => [
     ...(command.options.some(({ long = '' }) => flags.includes(long)) ? [name] : []),
     ...command.commands.flatMap((child) => namesIn(child, `${name} ${child.name()}`)),

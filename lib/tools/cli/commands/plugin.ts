@@ -4,7 +4,6 @@ import { type CliContext, defaultConfigFile, examples } from '../context.ts'
 import { integerIn } from '../option-values.ts'
 import { outputOption } from '../output.ts'
 import type { PluginStep, StepOptions } from '../plugin/step.ts'
-import { usageErrors } from '../program.ts'
 
 /** Adds the hidden commands that `kubectl starling import` and `remove` run in each pod. Their help is the plugin's. */
 export function addPluginCommands(program: Command, context: CliContext): void {
@@ -17,7 +16,6 @@ export function addPluginCommands(program: Command, context: CliContext): void {
   const addSteps = (command: Command, load: () => Promise<Readonly<Record<string, PluginStep>>>) =>
     command
       .configureHelp({ commandUsage: () => `kubectl starling ${command.name()} ${command.usage()}` })
-      .configureOutput({ outputError: usageErrors(context, `kubectl starling ${command.name()}`) })
       .addOption(outputOption())
       .addOption(new Option('--config <file>', 'configuration file').default(defaultConfigFile).hideHelp())
       .addOption(new Option('--step <name>', 'step to run').makeOptionMandatory().hideHelp())
