@@ -173,6 +173,50 @@ describe('nodes that can never use the mirror', () => {
   })
 })
 
+describe('the zones of the Nodes', () => {
+  function planOf(zones: string, more = {}, label = 'topology.kubernetes.io/zone') {
+    const facts = factsOf(
+      [...zones].map((_, index) => `linux${index}`),
+      {},
+      more,
+    )
+    const nodes = facts.nodes.map((node, index) => ({
+      ...node,
+      labels: { ...node.labels, ...(zones[index] !== '-' && { [label]: `zone-${zones[index]}` }) },
+    }))
+    const plan = planInstall({ ...facts, nodes })
+    const text = planText(
+      plan,
+      { ...facts, nodes },
+      { image: '', effect: 'start', dependents: undefined },
+      '',
+    )
+    const { zoneFromNode, keepUsed } = plan.effective as {
+      zoneFromNode: boolean
+      keepUsed: { crossZones: boolean }
+    }
+    return { read: zoneFromNode, crossed: keepUsed.crossZones, named: /^zones: .*zone-a.*zone-b/m.test(text) }
+  }
+  const unchanged = { read: false, crossed: false }
+
+  it('are read by a new release if there are several', () => {
+    assert.deepEqual(planOf('aabb'), { read: true, crossed: false, named: true })
+    assert.equal(planOf('aabb', { given: { zoneLabel: 'site' } }, 'site').read, true)
+    for (const zones of ['aaa', 'aa-', '--']) assert.deepEqual(planOf(zones), { ...unchanged, named: false })
+  })
+
+  it("do not cost a zone's only node the second copy of its images", () => {
+    assert.deepEqual(planOf('aab'), { read: true, crossed: true, named: true })
+    assert.equal(planOf('aab', { given: { keepUsed: { crossZones: false } } }).crossed, false)
+  })
+
+  it('are only offered to an existing release, or after a refusal', () => {
+    const release = { name: 'starling', version: '1.2.2', values: {} }
+    for (const more of [{ release }, { given: { zoneFromNode: false } }])
+      assert.deepEqual(planOf('aab', more), { ...unchanged, named: true })
+  })
+})
+
 describe('a platform that configures containerd itself', () => {
   const steps = (name: string, given = {}) => {
     const facts = factsOf([name], { [name]: {} }, { given })

@@ -7,6 +7,7 @@ import type { HelmRelease, InstallFacts, InstallPlan } from '../../cluster-insta
 import { keptText } from '../../cluster-installer/plan/keep-values.ts'
 import { layersText } from '../../cluster-installer/plan/layer-values.ts'
 import { droppedText } from '../../cluster-installer/plan/mirror-values.ts'
+import { decidingNodes } from '../../cluster-installer/plan/node-support.ts'
 import { outageText } from '../../cluster-installer/plan/outage-values.ts'
 import type { PodEffect } from '../../cluster-installer/plan/pod-effect.ts'
 import { prefetchText } from '../../cluster-installer/plan/prefetch-values.ts'
@@ -14,6 +15,7 @@ import { sharedRegistries } from '../../cluster-installer/plan/registry-policy.t
 import { tagsText } from '../../cluster-installer/plan/tag-values.ts'
 import { valueChanges } from '../../cluster-installer/plan/value-changes.ts'
 import { blockSettingOf, type ChartValues, peerPortsText } from '../../cluster-installer/plan/values.ts'
+import { zonesText } from '../../cluster-installer/plan/zone-values.ts'
 import type { ClusterRemoval } from '../../cluster-installer/uninstall.ts'
 import { toYaml } from '../../cluster-installer/yaml-text.ts'
 import { formatFacts } from '../output.ts'
@@ -31,6 +33,7 @@ export function planText(
   const { effective, blockedRegistries: blocked, unusableNodes: unusable } = plan
   const { release } = facts
   const inspections = new Map([...facts.inspections].filter(([node]) => !unusable.includes(node)))
+  const usable = decidingNodes(facts, effective)
   const dataDir = rancherDataDir(effective.containerd?.contentPath)
   return formatFacts([
     ['plan', `${actionText(facts)} in the namespace ${namespace}`],
@@ -38,6 +41,7 @@ export function planText(
     ['pods', when(release !== undefined || effect !== 'start', podEffectText(effect))],
     ['nodes', nodesText(plan, facts)],
     ['cannot use it', when(unusable.length, `${someOf(unusable)}; nothing below applies there`)],
+    ['zones', zonesText(usable, effective)],
     ['distribution', `${plan.distribution} (${dataDir ?? effective.containerd?.socket})`],
     ['image', image],
     ['registries', registriesText(sharedRegistries(effective)) || 'none'],

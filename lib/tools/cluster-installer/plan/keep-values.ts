@@ -8,6 +8,7 @@ export const initialKeepValues = { keepUsed: { enabled: true } } as const
 /** Describes `keepUsed` and its disk cost in the plan. If it is off, as after an upgrade, this offers it. */
 export function keptText(values: ChartValues): string {
   const setting = mergeValues(...[values.keepUsed, values.config?.keepUsed].filter(isObject))
-  if (setting.enabled === true) return keepUsedText(setting)
+  if (setting.enabled === true)
+    return `${keepUsedText(setting)}${setting.crossZones === true ? ', in different zones' : ''}`
   return `none; to keep ${keepUsedText(setting)}, add --set keepUsed.enabled=true`
 }

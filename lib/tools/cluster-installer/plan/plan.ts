@@ -18,11 +18,12 @@ import { initialOutageValues } from './outage-values.ts'
 import { blockedRegistries, embeddedRegistries, policyWarnings } from './registry-policy.ts'
 import { initialTagValues } from './tag-values.ts'
 import { type ChartValues, hostPortsOf, managesHosts, mergeValues, withoutRemovedKeys } from './values.ts'
+import { initialZoneValues } from './zone-values.ts'
 
 /**
  * Decides the release's values, and finds the problems that they would cause. The operator's values override the release's, which
- * override the detected ones. An upgrade gets no preset, `private`, `resolveTags` or `keepUsed`, because each could change the
- * cluster's behaviour.
+ * override the detected ones. An upgrade gets no preset, `private`, `resolveTags`, `keepUsed` or zones, because each could
+ * change the cluster's behaviour.
  * @throws StarlingError USAGE
  */
 export function planInstall(facts: InstallFacts): InstallPlan {
@@ -31,7 +32,8 @@ export function planInstall(facts: InstallFacts): InstallPlan {
   const inspected = [...inspections.values()]
   const paths = commonPaths(inspected)
   const chosen = chosenValues(facts)
-  const distribution = distributionOf(decidingNodes(facts, mergeValues(facts.defaults, chosen)), paths)
+  const nodes = decidingNodes(facts, mergeValues(facts.defaults, chosen))
+  const distribution = distributionOf(nodes, paths)
   const preset = presetOf(facts, distribution, paths)
   const initial = [
     preset,
@@ -39,6 +41,7 @@ export function planInstall(facts: InstallFacts): InstallPlan {
     initialTagValues(chosen),
     initialOutageValues(mergeValues(preset, chosen)),
     initialKeepValues,
+    initialZoneValues(nodes, { zoneLabel: facts.defaults.zoneLabel, ...chosen }),
   ]
   const propagation = inspected.every((node) => node.isSocketMountShared) ? {} : { mountPropagation: 'None' }
   const docker = inspected.some((node) => node.readsDockerCerts) && { dockerCerts: true }
