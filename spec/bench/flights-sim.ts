@@ -48,7 +48,7 @@ async function sweep(log: Log, cases: number, maxNodes: number): Promise<Table> 
       'max registry copies',
     ],
     rows,
-    notes: ['The networks and the limits are described in docs/internals/scale.md.'],
+    notes: ['The networks and the limits are described in lib/SIMULATIONS.md.'],
   }
 }
 

@@ -18,7 +18,7 @@ test('the manual publishes the highest ceiling of each known miss', () => {
     const { title, limit, ceiling, part } = misses.reduce((a, b) => (b.ceiling > a.ceiling ? b : a))
     return `| ${title} | ${limit.toLocaleString('en')} | ${ceiling.toLocaleString('en')} | \`${part}\` |`
   })
-  const section = read('docs/internals/scale.md')
+  const section = read('lib/SIMULATIONS.md')
     .split('\n## ')
     .find((text) => text.startsWith('Missed limits'))
   assert.deepEqual(section?.match(/^\|.*/gm)?.slice(2), rows)

@@ -128,10 +128,10 @@ describe('the packed package', () => {
     assert.equal(await cluster.node(0).stop(), 0)
   })
 
-  it('type-checks with the embedding example in the README', async () => {
-    const page = await readFile(join(projectDir, 'README.md'), 'utf8')
+  it('type-checks with the embedding example in the manual', async () => {
+    const page = await readFile(join(projectDir, 'docs/reference/library.md'), 'utf8')
     const program = /^```ts\n(import .*?)^```$/ms.exec(page)?.[1]
-    assert.ok(program, 'the README has a program')
+    assert.ok(program, 'the page has a program')
     await writeFile(join(installed, 'consumer.ts'), program)
     const options = ['--noEmit', '--module', 'nodenext', '--strict', '--types', 'node']
     const roots = ['--typeRoots', join(projectDir, 'node_modules', '@types')]

@@ -64,7 +64,7 @@ function judgeOnce(of: (seed: number) => Case) {
   }
 }
 
-// docs/internals/scale.md publishes the measured shares, and lists the usual causes.
+// lib/SIMULATIONS.md publishes the measured shares, and lists the usual causes.
 const shares = { missed: 0.1, costly: 0.07, late: 0.01, lateIfFaulty: 0.04 }
 
 function testRollouts(

@@ -1,13 +1,13 @@
 /**
  * The limits that Starling is known to miss. Each miss has its present value as a ceiling, so a run fails only if a miss
  * grows or a new one appears. `judgeSweep` defines how much a sweep tolerates on other seeds.
- * Lower or remove an entry after an improvement. docs/internals/scale.md publishes this list.
+ * Lower or remove an entry after an improvement. lib/SIMULATIONS.md publishes this list.
  */
 
 export interface KnownMiss {
   /** The `--part` of `npm run bench -- limits`. */
   readonly part: string
-  /** Its row in docs/internals/scale.md, which shows the highest ceiling of the entries with this title. */
+  /** Its row in lib/SIMULATIONS.md, which shows the highest ceiling of the entries with this title. */
   readonly title: string
   /** The limit of the run with the highest ceiling, for that row. The spec defines it. */
   readonly limit: number

@@ -58,10 +58,9 @@ groups:
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            Peers will reject the node after expiry. Nodes that joined a server renew automatically: check that a server is running, and run
-            `kubectl starling status --node NODE` for the renewal error. In Kubernetes, its output names the fix. On a host with static
-            certificates, run `starling trust renew` and copy the new files to the node; no restart is needed. For a CA, see `starling trust
-            rotate-ca`. Outside Kubernetes, omit `kubectl` and `--node`, and use a shell on that node.
+            Peers will reject the node after expiry. Run `kubectl starling status --node NODE`, which names the fix for your kind of
+            installation. With the Helm chart, nodes renew their own certificates, and docs/guides/keys.md shows how to rotate a CA.
+            Outside Kubernetes, omit `kubectl` and `--node`, and use a shell on that node.
 
       - alert: StarlingWrongBytes
         expr: starling_quarantined_peers > 0 or starling_integrity_withheld_blobs > 0

@@ -19,7 +19,7 @@ export const reminderMs = { min: 1_000, max: 2_000 } as const
 /**
  * Throttles announcements according to cluster load. The interval is 100 ms × (incoming messages per second / 100)³,
  * between 100 ms and 30 s. Changes in one interval share a message, so 10,000 constantly changing nodes send a few
- * hundred messages per second. See docs/internals/scale.md.
+ * hundred messages per second. See lib/SIMULATIONS.md.
  */
 export class AnnouncementPace {
   #windowStartMs = 0
