@@ -29,7 +29,7 @@ const resolves = (page: string, anchor?: string) =>
   exists(page) && (anchor === undefined || anchorsOf(page).includes(anchor))
 
 it('every relative link in the manual leads to a file and a heading', () => {
-  const broken = filesOf('*.md', '{docs,lib}/**/*.md').flatMap((page) =>
+  const broken = filesOf('*.md', '{docs,lib,scripts,spec}/**/*.md').flatMap((page) =>
     matches(page, /\]\(([^):]+)\)/g).flatMap((link) => {
       const [file, anchor] = link.split('#')
       return resolves(file ? join(dirname(page), file) : page, anchor) ? [] : `${page}: ${link}`
@@ -86,9 +86,10 @@ it('the benchmark chart matches its table', () => {
   assert.equal(readFileSync(chartFile, 'utf8'), benchmarkChart(), 'run npm run docs:chart')
 })
 
-it('the files that the contributor guide names exist', () => {
+it("the files that the maintainers' guides name exist", () => {
+  const guides = filesOf('CONTRIBUTING.md', 'docs/internals/architecture.md', '{scripts,spec}/**/*.md')
   assert.deepEqual(
-    matches('CONTRIBUTING.md', /`((?:lib|spec)\/[^`]*)`/g).filter((path) => !exists(path)),
+    guides.flatMap((page) => matches(page, /`((?:lib|spec)\/[^`]*)`/g)).filter((path) => !exists(path)),
     [],
   )
 })

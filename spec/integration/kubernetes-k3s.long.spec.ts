@@ -65,7 +65,10 @@ describe('an installation on the layout of K3s', { skip: 'missing' in programs &
     const firstWords = (text: string) => text.match(/^(?!warning|.*\[y\/N\])\w+/gm)
     // A sample from a cluster without the embedded mirror lacks two lines.
     const common = (text: string) => firstWords(text)?.filter((word) => word !== 'no' && word !== 'embedded')
-    assert.deepEqual(common(output), common(codeBlocks('docs/install/kubernetes.md', 'text', 'Install').join('')))
+    assert.deepEqual(
+      common(output),
+      common(codeBlocks('docs/install/kubernetes.md', 'text', 'Install').join('')),
+    )
     assert.match(output, /^no default endpoint: .*^embedded mirror: /ms)
     assert.equal(JSON.parse(await shell('kubectl starling status --output json')).traffic.savedBytes, 0)
   })

@@ -276,7 +276,7 @@ export const configJsonSchema: Schema = {
       'Keep the layers of shared images although containerd has discard_unpacked_layers',
       false,
     ),
-    shareLatest: flag('Also share the tag latest', false),
+    shareLatest: flag('Let peers resolve the tag latest. The mode current does so without this key', false),
     'disable-default-registry-endpoint': flag('Containerd never falls back to a mirrored registry', false),
     'disable-default-endpoint': {
       type: 'boolean',
