@@ -37,9 +37,9 @@ exit 1`
  * or ignores the operator's settings (awslabs/amazon-eks-ami, `getConfigTemplateVersion`).
  */
 export const keepLayersFunction = String.raw`keep_layers() {
-  put ${editorFile} <<'END' || return
+  put ${editorFile} <<'EDITOR' || return
 ${editor}
-END
+EDITOR
   if [ -d ${nodeadmFolder} ] && mkdir -p ${unitDir}; then
     printf '[Service]\nExecStartPre=-/bin/sh ${editorFile}\n' >${unitDir}/starling-boot.conf && systemctl daemon-reload
   fi

@@ -1,0 +1,98 @@
+import assert from 'node:assert/strict'
+import { existsSync } from 'node:fs'
+import { readdir, stat } from 'node:fs/promises'
+import { it } from 'node:test'
+import { parse } from 'yaml'
+import { withBootKey } from '../../../../lib/cluster/trust/boot-keys.ts'
+import { keepLayersFunction } from '../../../../lib/tools/cluster-installer/boot/keep-layers.ts'
+import { bootScript } from '../../../../lib/tools/cluster-installer/boot/script.ts'
+import { tree } from '../../../adapters/hosts-toml/certs-lab.ts'
+import { bootKey, bootMachine, k3sCertsDir } from '../../../support/boot-machine.ts'
+import { runOrFail } from '../../../support/processes.ts'
+import { skipWithout } from '../../../support/requirements.ts'
+
+const certsDir = '/etc/containerd/certs.d'
+const dockerDir = '/etc/docker/certs.d'
+const cache = '[host."https://cache.test"]\n'
+const { key: nextKey } = await withBootKey({}, 'full', Date.now())
+
+it('passes ShellCheck, and leaves most of the 16 KB of user data on EC2', {
+  skip: skipWithout('shellcheck'),
+}, async () => {
+  const options = { address: '[::1]:1', key: bootKey, certsDir: "/a b'c", dockerDir }
+  const editor = keepLayersFunction.split(/^END$|<<'END'.*/m)[1] ?? ''
+  for (const input of [bootScript(options), bootScript({ ...options, rancher: 'rke2' }), editor]) {
+    await runOrFail('shellcheck', ['--shell=sh', '--severity=warning', '-'], { input })
+    assert.ok(input.length < 6000, `${input.length} bytes`)
+  }
+})
+
+it("changes nothing when it runs again, and later only the key and the address of an operator's edited file", async (t) => {
+  const machine = await bootMachine(t, { [`${certsDir}/harbor.test/hosts.toml`]: cache })
+  const [hostsFile, keyFile] = [`${certsDir}/_default/hosts.toml`, `${certsDir}/_default/starling-boot.pem`]
+  assert.match(await machine.boot(), /harbor\.test/)
+  assert.equal((await stat(machine.at(keyFile))).mode & 0o777, 0o600)
+  const state = async () =>
+    Object.entries(await tree(machine.at(certsDir))).map(([name, text]) => [
+      name,
+      name.endsWith('.pem') ? text.replace(/ \S+/, '') : text,
+    ])
+  const before = await state()
+  await machine.boot()
+  assert.deepEqual(await state(), before)
+
+  const edited = `${await machine.read(hostsFile)}${cache}`
+  await machine.write(hostsFile, edited)
+  await machine.boot({ address: '[fd00::5]:5005', key: nextKey })
+  assert.equal(await machine.read(hostsFile), edited.replace('127.0.0.1:30505', '[fd00::5]:5005'))
+  assert.ok((await machine.read(keyFile)).includes(nextKey.keyPem.trim()))
+})
+
+for (const file of [
+  `${certsDir}/_default/hosts.toml`,
+  `${certsDir}/_default/ca.crt`,
+  `${dockerDir}/_default/hosts.toml`,
+])
+  it(`neither replaces nor hides ${file}`, async (t) => {
+    const machine = await bootMachine(t, { [file]: cache })
+    const before = await tree(machine.at('/etc'))
+    assert.match(await machine.boot({ dockerDir }), /_default/)
+    assert.deepEqual(await tree(machine.at('/etc')), before)
+  })
+
+it("does not hide the registries in Docker's directory", async (t) => {
+  const machine = await bootMachine(t, { [`${dockerDir}/harbor.test/ca.crt`]: '' })
+  for (const _ of [1, 2]) await machine.boot({ dockerDir })
+  assert.equal(existsSync(machine.at(certsDir)), false)
+  assert.deepEqual(await readdir(machine.at(dockerDir)), ['_default', 'harbor.test'])
+})
+
+for (const program of ['mkdir', 'cat', 'mv'])
+  it(`succeeds without leaving a partial entry if ${program} fails`, async (t) => {
+    const machine = await bootMachine(t, { [`${certsDir}/harbor.test/hosts.toml`]: cache })
+    const before = await tree(machine.at('/etc'))
+    await machine.write(`/bin/${program}`, '#!/bin/sh\nexit 1\n', 0o755)
+    assert.match(await machine.boot(), /cannot/)
+    assert.deepEqual(await tree(machine.at('/etc')), before)
+  })
+
+it("creates registries.yaml for K3s, and later changes only the entry's address", async (t) => {
+  const machine = await bootMachine(t)
+  const file = '/etc/rancher/k3s/registries.yaml'
+  await machine.boot({ certsDir: k3sCertsDir, rancher: 'k3s' })
+  await machine.write(file, `${await machine.read(file)}  "harbor.test":\n    auth: {token: t}\n`)
+  await machine.boot({ certsDir: k3sCertsDir, rancher: 'k3s', address: '[fd00::5]:5005' })
+  const { mirrors, configs } = parse(await machine.read(file))
+  assert.deepEqual(mirrors, { '*': { endpoint: ['https://[fd00::5]:5005/starling-boot/v2'] } })
+  assert.deepEqual(Object.keys(configs), ['[fd00::5]:5005', 'harbor.test'])
+  assert.equal(existsSync(machine.at('/var')), false)
+})
+
+it("leaves the operator's registries.yaml alone, and keeps the data directory of K3s private", async (t) => {
+  const [file, text] = ['/etc/rancher/k3s/registries.yaml', 'mirrors: {docker.io: {}}\n']
+  const machine = await bootMachine(t, { [file]: text })
+  await machine.boot({ certsDir: k3sCertsDir, rancher: 'k3s' })
+  assert.equal(await machine.read(file), text)
+  assert.match(await machine.read(`${k3sCertsDir}/_default/hosts.toml`), /^server = ""/)
+  assert.equal((await stat(machine.at('/var/lib/rancher/k3s/agent'))).mode & 0o777, 0o700)
+})
