@@ -18,6 +18,7 @@ import { NamespaceAccess, type UseRecords } from '../mirror/access/namespace-acc
 import { SilentRegistries } from '../mirror/access/silent-registries.ts'
 import type { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import type { OutageHints } from '../mirror/tags/outage-hints.ts'
+import type { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { newest } from '../mirror/tags/rules/builds.ts'
 import type { TagNotes } from '../mirror/tags/tag-notes.ts'
 import type { PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
@@ -33,6 +34,7 @@ interface Parts {
   readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
   readonly hints: Pick<OutageHints, 'declared'>
+  readonly attempts: Pick<PullAttempts, 'refusalOf'>
   readonly hasPage: (registry: string, check: TagCheck) => boolean
 }
 
@@ -41,7 +43,7 @@ const isEnabled = (settings: AccessSettings) =>
 
 export function createOutages(
   options: OutageOptions,
-  { catalog, imageAccess, builds, notes, hasPage, hints }: Parts,
+  { catalog, imageAccess, builds, notes, attempts, hasPage, hints }: Parts,
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
@@ -79,6 +81,7 @@ export function createOutages(
         { stopsAtLogin: true, pull: { hasSecondEntry: true } },
       ),
     fails: async (image) => (await images.witnesses.check(image, 'patient')) === 'down',
+    hasJustRefused: (image) => attempts.refusalOf(image) !== undefined,
     hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
     confirmOutage: (image) => images.confirmOutage(image),
     hasPage,

@@ -10,7 +10,9 @@ import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import { FailedPulls } from '../mirror/tags/failed-pulls.ts'
 import { HidingImports } from '../mirror/tags/hiding-imports.ts'
 import { notesFile } from '../mirror/tags/notes-file.ts'
+import { originalNamesIn } from '../mirror/tags/original-names.ts'
 import { OutageHints } from '../mirror/tags/outage-hints.ts'
+import { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { RegistryPages } from '../mirror/tags/registry-pages.ts'
 import { ServedPulls } from '../mirror/tags/served-pulls.ts'
 import { TagNotes } from '../mirror/tags/tag-notes.ts'
@@ -52,8 +54,19 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   })
   const builds = new ClusterBuilds({ catalog, machineTags, notes, images, tagRules })
 
-  async function check(name: TagName, how?: TagCheckOptions) {
-    const result = await upstream.checkTag(name, how)
+  const originalsOf = originalNamesIn(catalog, tagRules)
+  const attempts = new PullAttempts({
+    originalOf: (registry, asked) => originalsOf(registry, asked)[0] ?? asked,
+    listPods: options.listPods,
+    clock,
+  })
+  const mayHaveKubelet = config.store.type !== 'containerd' || config.store.namespaces.includes('k8s.io')
+
+  async function check(name: TagName, how: TagCheckOptions = {}) {
+    const request = () => upstream.checkTag(name, how)
+    const isForPull = how.pull !== undefined || how.followsPull === true
+    const pulled = { registry: name.registry, repository: name.repository, reference: name.tag }
+    const result = await (isForPull ? attempts.check(pulled, request) : request())
     if (result.state === 'refused') images.refusedBy(name.registry)
     return result
   }
@@ -69,6 +82,8 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       pulls,
       images,
       check,
+      attempts: mayHaveKubelet ? attempts : undefined,
+      recheck: (name) => client.recheckTag(name),
       hasPage,
       hasOtherMirror: (registry) => rules().hasEmbeddedMirror?.(registry) === true,
       clock,
@@ -90,7 +105,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     rng,
     metrics,
   })
-  const outages = createOutages(options, complete(parts, { builds, notes, hasPage, hints }))
+  const outages = createOutages(options, complete(parts, { builds, notes, attempts, hasPage, hints }))
   const failures = new FailedPulls({
     pulls,
     filter,
@@ -109,6 +124,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     resolver,
     notes,
     pulls,
+    attempts,
     failures,
     pages,
     pullFailed: (name) => client.pullFailed(name),

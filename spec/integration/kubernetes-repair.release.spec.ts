@@ -16,6 +16,7 @@ import { failingOutput, openWorkstation, type Shell } from '../support/kube/work
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { htpasswd, pullSecret, type UpstreamRegistry } from '../support/upstream-registry.ts'
+import { withProvider } from './kubernetes/credential-provider.ts'
 
 const programs = await findKubernetes()
 const waiting = { timeoutMs: 420_000, intervalMs: 3000 }
@@ -34,32 +35,6 @@ interface App {
   readonly name: string
   readonly reference: string
   readonly image: PlatformImage
-}
-
-/** Returns a kubelet whose credential provider serves the repositories below `ops`. */
-async function withProvider(kubelet: string, dir: string): Promise<string> {
-  const apiVersion = 'credentialprovider.kubelet.k8s.io/v1'
-  const response = {
-    apiVersion,
-    kind: 'CredentialProviderResponse',
-    cacheKeyType: 'Image',
-    auth: { [host]: pullSecret },
-  }
-  const provider = { name: 'provider', apiVersion, matchImages: [`${host}/ops`], defaultCacheDuration: '1m' }
-  const config = {
-    apiVersion: 'kubelet.config.k8s.io/v1',
-    kind: 'CredentialProviderConfig',
-    providers: [provider],
-  }
-  const flags = `--image-credential-provider-config=${dir}/config.json --image-credential-provider-bin-dir=${dir}`
-  const files = {
-    'config.json': JSON.stringify(config),
-    'response.json': JSON.stringify(response),
-    provider: `#!/bin/sh\ncat >/dev/null\ncat ${dir}/response.json\n`,
-    kubelet: `#!/bin/sh\nexec ${kubelet} ${flags} "$@"\n`,
-  }
-  for (const [name, text] of Object.entries(files)) await writeFile(join(dir, name), text, { mode: 0o700 })
-  return join(dir, 'kubelet')
 }
 
 describe('thirty private applications that ran before the installation, on nodes that discard layers', {
@@ -202,7 +177,11 @@ describe('thirty private applications that ran before the installation, on nodes
 
   before(async () => {
     if ('missing' in programs) return
-    const kubelet = await withProvider(programs.kubelet, undo.use(await tempFolder('provider')).path)
+    const kubelet = await withProvider(
+      programs.kubelet,
+      undo.use(await tempFolder('provider')).path,
+      `${host}/ops`,
+    )
     const layout = { binDir: (await newestContainerd()).binDir, ...eksLayout(3) }
     cluster = undo.use(await startKubernetes({ ...programs, kubelet }, 2, layout))
     shell = await openWorkstation(cluster, programs)

@@ -9,6 +9,7 @@ import { causesOf } from '../../lib/node/ops/page/causes.js'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { createContainer } from '../support/containers.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { installed, installedSettings, managedHosts, withoutInstalled } from '../support/installed.ts'
 import { measure } from '../support/limits.ts'
@@ -24,6 +25,7 @@ const release = '578d074b'
 /** Version 0.12.0, the last one whose health reports never exceed a datagram. */
 const shortening = 'a73cf0fb'
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
+const backOff = () => elapse(10_000, "the kubelet's back-off")
 
 describe('a new installation that mirrors "*", on three versions of containerd', { skip: skipLab }, () => {
   const cleanup = new AsyncDisposableStack()
@@ -91,12 +93,26 @@ describe('a new installation that mirrors "*", on three versions of containerd',
       (problem) => problem.code === code && problem.message.includes(nameOf(repository)),
     )
 
-  it('serves a public image in the same pull, however the registry fails', async () => {
+  it('serves a public image in the same pull, if the registry fails without requesting credentials', async () => {
     const id = await held('open/outage')
-    for (const status of [401, 403, 404, 429, 503]) {
+    for (const status of [403, 404, 429, 503]) {
       intercept = async () => status
       for (const node of lab.nodes) assert.equal(await pull(node, 'open/outage'), id, `${status}`)
     }
+  })
+
+  it("leaves a refused pull to the pod's next secret, and serves the held build only to the retry", async () => {
+    const [old, expired] = [await held('open/refused'), { ...pullSecret, password: 'expired' }]
+    await held('open/secrets')
+    intercept = async (path) => (path.includes('open/refused') ? 401 : undefined)
+    for (const node of lab.nodes) assert.match(await pull(node, 'open/refused'), /^Error/)
+    // Without its own route, Starling cannot resolve the moved tag for containerd.
+    lab.proxy.refuse('starling')
+    const current = await push('open/secrets', 'new')
+    assert.match(await pull(second, 'open/secrets', expired), /^Error/)
+    assert.equal(await pull(second, 'open/secrets', pullSecret), current)
+    await backOff()
+    for (const node of lab.nodes) assert.equal(await pull(node, 'open/refused'), old)
   })
 
   it('gets the new build if only containerd reaches the registry, even after one 503', async () => {
@@ -116,6 +132,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     intercept = async (path) => (path.includes('/blobs/') ? 503 : undefined)
     assert.match(await pull(second, 'open/storage'), /^Error/)
     assert.ok(await reports(second, 'PULL_FAILING', 'open/storage'))
+    await backOff()
     assert.equal(await pull(second, 'open/storage'), old)
     intercept = undefined
     assert.equal(await pull(second, 'open/storage'), current)
@@ -196,7 +213,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     const notes = join(first.starling.dir, 'data', 'tag-notes')
     await eventually(async () => (await readFile(notes, 'utf8')).includes('"isPublic":true'), waiting)
     intercept = async () => 401
-    await eventually(async () => (await pull(second, 'open/host')) === id, waiting)
+    await eventually(async () => (await pull(second, 'open/host')) === id, { ...waiting, intervalMs: 10_000 })
     assert.match(await pull(second, 'team/host'), /^Error/)
   })
 

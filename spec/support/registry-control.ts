@@ -7,6 +7,7 @@ import { ClusterBuilds, type ClusterBuildsOptions } from '../../lib/mirror/tags/
 import { FailedPulls } from '../../lib/mirror/tags/failed-pulls.ts'
 import { MachineTags } from '../../lib/mirror/tags/machine-tags.ts'
 import { originalNamesIn } from '../../lib/mirror/tags/original-names.ts'
+import { PullAttempts } from '../../lib/mirror/tags/pull-attempts.ts'
 import { TagPulls } from '../../lib/mirror/tags/tag-pulls.ts'
 import { TagResolver } from '../../lib/mirror/tags/tag-resolver.ts'
 import { TagSource } from '../../lib/mirror/tags/tag-source.ts'
@@ -65,6 +66,7 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
     builds,
     resolver,
     pulls: common.pulls,
+    attempts: new PullAttempts({ originalOf: (_, asked) => asked, listPods: undefined, clock }),
     failures: new FailedPulls({
       ...common,
       filter: new OfferFilter(),

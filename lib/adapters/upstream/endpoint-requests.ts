@@ -210,7 +210,11 @@ export class EndpointRequests {
       .catch((error: Error) => ({ host, status: 'error', failure: 'tls', problem: error.message }) as const)
     this.#running -= 1
     if (response.failure === 'unreachable') connected(false)
-    progress.response = { isTimeout: isTimeout && Number(response.status) >= 500, ...response }
+    progress.response = {
+      isTimeout: isTimeout && Number(response.status) >= 500,
+      ...(progress.wasChallenged && { wasChallenged: true }),
+      ...response,
+    }
     if (hasResponse(progress)) responded(Infinity, response.status)
   }
 

@@ -22,6 +22,8 @@ export interface HostResponse extends HostStatus {
   readonly page?: Digest
   /** The status refuses or lacks the manifest, and comes from a registry or its token service. */
   readonly isExplicit?: true
+  /** The host has requested credentials on the way to this response. Containerd sends none otherwise. */
+  readonly wasChallenged?: true
   /** A slow 5xx, with which a gateway reports that the registry behind it has not responded. */
   readonly isTimeout?: boolean
 }

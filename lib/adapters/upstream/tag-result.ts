@@ -22,8 +22,19 @@ const needsCredentials = (response: HostResponse) => isRefusal(response) && resp
 export const mayServe = (response: HostResponse): boolean =>
   isFinal(response) || needsCredentials(response) || response.status === 429
 
+/** A server error or a page after the login is the same for all credentials, unlike a quota. */
+function hasLogin(response: HostResponse): boolean {
+  const found = classify([response])
+  const isWorking = found.outcome !== 'outage' || found.cause === 'rate-limit'
+  return response.wasChallenged === true && response.page === undefined && isWorking
+}
+
 /** @param responses in containerd's order */
 export function resultOf(responses: readonly HostResponse[]): TagCheck {
+  return { ...stateOf(responses), ...(responses.some(hasLogin) && { hasLogin: true }) }
+}
+
+function stateOf(responses: readonly HostResponse[]): TagCheck {
   const final = responses.find(isFinal)
   const hasCredentials = responses.some(mayServeContainerd)
   const page = responses.find((response) => response.page)?.page

@@ -4,7 +4,10 @@ import type { ManifestHead } from './lookup.ts'
 import type { UpstreamHost } from './upstream-host.ts'
 
 /** The result of Starling's anonymous request for a tag. Only `served` also holds for containerd, which has other credentials and routes. */
-export type TagCheck =
+export type TagCheck = {
+  /** A host has requested credentials and has then responded as a working registry, so other credentials may get another response. */
+  readonly hasLogin?: true
+} & (
   | { readonly state: 'served'; readonly digest: Digest; readonly head?: ManifestHead | undefined }
   | {
       readonly state: 'refused' | 'missing'
@@ -32,6 +35,7 @@ export type TagCheck =
       /** Every host has failed for Starling, but one responds to containerd. */
       readonly lacksRoute?: true
     }
+)
 
 export const pageProblem = (registry: string) =>
   `${registry} sends a web page or other content in place of the manifest`

@@ -8,12 +8,16 @@ import { within } from '../../base/system/within.ts'
 import type { OpenImages } from './open-images.ts'
 import type { ImageAccess } from './rules/image-access.ts'
 import { podsWithoutServerError } from './rules/pull-errors.ts'
-import { isRetry, mayHidePull, type PulledName, pullingPods, refreshingPods } from './rules/pulling-pods.ts'
+import {
+  isRetry,
+  listingMs,
+  mayHidePull,
+  type PulledName,
+  pullingPods,
+  refreshingPods,
+} from './rules/pulling-pods.ts'
 import type { SilentRegistries } from './silent-registries.ts'
 import { byDigest, type HeldImage } from './verdict.ts'
-
-/** Together with the wait for silence, this stays below containerd's timeout of 30 s. */
-const listingMs = 3_000
 
 export interface UseRecords {
   /** Whether this user, or by default any, has run a build. */

@@ -14,6 +14,8 @@ export interface SilentRegistriesOptions {
   readonly check: (image: HeldImage) => Promise<TagCheck>
   /** Whether every host fails for this node. Waits for slow ones, and never rejects. */
   readonly fails: (image: HeldImage) => Promise<boolean>
+  /** Whether the registry has just demanded credentials for the image, during the same pod's earlier attempt. */
+  readonly hasJustRefused?: (image: HeldImage) => boolean
   readonly hasSilentEndpoint: (registry: string) => boolean
   /** Whether the registry is down for this node and its peers. Never rejects. */
   readonly confirmOutage: (image: HeldImage) => Promise<boolean>
@@ -39,6 +41,7 @@ export class SilentRegistries {
   /** Waits for one response of a working registry, and otherwise until it is silent. Never rejects. */
   async find(image: HeldImage): Promise<'silent' | 'page' | undefined> {
     const { check, hasPage, hasSilentEndpoint } = this.#options
+    if (this.#options.hasJustRefused?.(image)) return undefined
     const wasSilent = hasSilentEndpoint(image.registry)
     // A confirmation ends with its outage.
     if (!wasSilent) this.#confirmedAtMs.delete(image.registry)
@@ -56,8 +59,9 @@ export class SilentRegistries {
    * Whether an outage explains containerd's failure. The witnesses alone would mistake a slow registry's refusal for one. Never rejects.
    * @param isPull only a pull waits for a slow registry
    */
-  isDown(image: HeldImage, isPull: boolean): Promise<boolean> {
-    const { fails, confirmOutage } = this.#options
+  async isDown(image: HeldImage, isPull: boolean): Promise<boolean> {
+    const { fails, confirmOutage, hasJustRefused } = this.#options
+    if (isPull && hasJustRefused?.(image)) return false
     const own = isPull ? fails(image) : within(tagCheckMs, fails(image)).catch(() => false)
     return allHold([own, confirmOutage(image)])
   }

@@ -6,13 +6,14 @@ export async function observePull(
   registry: string,
   { target, entry, claim }: LookupQuery,
   lookUp: () => Promise<LookupAnswer>,
-  { pulls, failures, pages }: TagServices,
+  { pulls, attempts, failures, pages }: TagServices,
 ): Promise<LookupAnswer> {
   const { repository } = target
   if (entry === 'second') failures.registryFailed(registry)
   if (claim !== undefined && target.kind === 'digest') {
     const part = { registry, repository, digest: target.digest, isManifest: claim.isManifest === true }
     if (claim.isPage) pages?.requested(registry)
+    if (claim.isPage || entry === 'second') attempts.downloadFailed(part)
     if (part.isManifest) pulls.manifestRequested(part)
     // The first entry has already tried the peers, and has settled this node's role in the download.
     if (entry === 'second') return miss(registry, 'registry-failed', failures.unserved(part))
@@ -25,10 +26,13 @@ export async function observePull(
     return failure === undefined ? answer : { failure, ...answer }
   }
   const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }
-  if (entry === 'first') failures.retried(name)
-  const answer = await lookUp()
-  if (answer.found) failures.resolved(name)
-  if (answer.found || entry !== 'second') return answer
-  const { cause, isMissing } = await failures.unresolved(name, answer)
-  return { ...miss(registry, 'registry-failed', cause), ...(!isMissing && { failure: cause }) }
+  async function resolve(): Promise<LookupAnswer> {
+    if (entry === 'first') failures.retried(name)
+    const answer = await lookUp()
+    if (answer.found) failures.resolved(name)
+    if (answer.found || entry !== 'second') return answer
+    const { cause, isMissing } = await failures.unresolved(name, answer)
+    return { ...miss(registry, 'registry-failed', cause), ...(!isMissing && { failure: cause }) }
+  }
+  return entry === undefined ? resolve() : attempts.observe(name, entry, resolve)
 }

@@ -18,6 +18,7 @@ import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
 import type { FailedPulls } from './failed-pulls.ts'
 import { originalNamesIn } from './original-names.ts'
+import type { PullAttempts } from './pull-attempts.ts'
 import type { RegistryPages } from './registry-pages.ts'
 import type { ServedPulls } from './served-pulls.ts'
 import type { TagPulls } from './tag-pulls.ts'
@@ -42,6 +43,7 @@ export interface TagServices {
   /** Decides who resolves a tag under `resolveTags: current`. */
   readonly resolver: TagResolver
   readonly pulls: TagPulls
+  readonly attempts: Pick<PullAttempts, 'observe' | 'downloadFailed'>
   readonly failures: FailedPulls
   readonly pages?: Pick<RegistryPages, 'requested'>
   readonly namespaces?: Pick<NamespaceAccess, 'authorize'>

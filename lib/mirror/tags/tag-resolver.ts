@@ -1,15 +1,23 @@
-import type { TagCheckOptions } from '../../adapters/upstream/tag-check.ts'
+import { type TagCheckOptions, tagCheckMs } from '../../adapters/upstream/tag-check.ts'
 import type { TagName } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { MirrorEntry } from '../../base/core/lookup.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import type { Clock, Metrics } from '../../base/core/ports.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
+import { within } from '../../base/system/within.ts'
 import type { OpenImages } from '../access/open-images.ts'
 import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
+import type { PullAttempts } from './pull-attempts.ts'
 import { isOfImport } from './rules/builds.ts'
 import { nextSequence } from './rules/next-note.ts'
-import { decideTag, type PublicBasis, type TagDecision, type TagFacts } from './rules/tag-decision.ts'
+import {
+  decideTag,
+  mayDependOnCredentials,
+  type PublicBasis,
+  type TagDecision,
+  type TagFacts,
+} from './rules/tag-decision.ts'
 import type { TagNotes } from './tag-notes.ts'
 import { type RequestedPart, retryMs, type TagPulls } from './tag-pulls.ts'
 
@@ -20,6 +28,10 @@ export interface TagResolverOptions {
   readonly images: Pick<OpenImages, 'dependsOnBuild'>
   /** Never rejects. */
   readonly check: (name: TagName, options: TagCheckOptions) => Promise<TagCheck>
+  /** Undefined if the node has no kubelet, as with Docker. A pull then has one set of credentials, and no retry. */
+  readonly attempts?: Pick<PullAttempts, 'hasTriedAll' | 'hasTimedOut'> | undefined
+  /** Like `check`, but containerd probes a host whose certificate Starling rejects. Never rejects. */
+  readonly recheck?: (name: TagName) => Promise<TagCheck>
   /** Whether neither a node nor the registry serves a part to Starling now. Never rejects. */
   readonly isUnavailable: (part: RequestedPart) => Promise<boolean>
   /** Whether containerd has received the page that a check has found. */
@@ -81,15 +93,15 @@ export class TagResolver {
       running ??= this.#check(name, entry, isPassive)
       return running
     }
-    const decideAt = async (at: MirrorEntry | undefined) =>
-      this.#decide(name, { entry: at, platform }, await candidates, check)
+    const decideAt = async (request: TagRequest) =>
+      this.#decide(name, { ...request, platform }, await candidates, check)
     return {
       builds: candidates,
       prepare() {
         if (builds.held(name).length > 0 && builds.imports(name).length === 0) void check()
       },
-      decide: () => decideAt(entry),
-      afterFailure: async () => entry && decideAt('second'),
+      decide: () => decideAt({ entry, isPassive: isPassive === true }),
+      afterFailure: async () => entry && decideAt({ entry: 'second', isPassive: true }),
     }
   }
 
@@ -126,7 +138,7 @@ export class TagResolver {
 
   async #decide(
     name: TagName,
-    { entry, platform }: TagRequest,
+    { entry, platform, isPassive }: TagRequest,
     only: readonly Digest[],
     startCheck: () => Promise<TagCheck>,
   ): Promise<ResolvedTag> {
@@ -156,10 +168,31 @@ export class TagResolver {
       const publicBy = needsBasis ? this.#publicBy(name, (await choosing).digest) : undefined
       facts = { ...facts, check, isImport, publicBy, hasPage, ...(await lastPull) }
     }
+    if (entry !== undefined && !isPassive && decideTag(name.registry, facts).basis === 'unchecked') {
+      const check = facts.check ?? this.#options.pulls.last(name)?.check ?? (await startCheck())
+      facts = {
+        ...facts,
+        check,
+        hasUntriedCredentials: await this.#hasUntriedCredentials(name, entry, check),
+      }
+    }
     const decision = { check: facts.check, ...decideTag(name.registry, facts) }
     return decision.basis === 'registry' || 'digest' in decision
       ? decision
       : { build: await choosing, ...decision }
+  }
+
+  /** Call it only if the cluster would otherwise resolve the tag. */
+  async #hasUntriedCredentials(name: TagName, entry: MirrorEntry, check: TagCheck): Promise<boolean> {
+    const { attempts, recheck } = this.#options
+    if (attempts === undefined || (entry === 'first' && !check.hasLogin)) return false
+    const pulled = { registry: name.registry, repository: name.repository, reference: name.tag }
+    // An expired certificate is an outage, but containerd may also trust a CA that Starling lacks.
+    const isUnverified = check.state === 'undecided' && !check.isLate && recheck !== undefined
+    const known = isUnverified ? await within(tagCheckMs, recheck(name)).catch(() => check) : check
+    return (
+      mayDependOnCredentials(known, attempts.hasTimedOut(pulled)) && !(await attempts.hasTriedAll(pulled))
+    )
   }
 
   async #check(name: TagName, entry: MirrorEntry | undefined, isPassive = false): Promise<TagCheck> {

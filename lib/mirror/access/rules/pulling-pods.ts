@@ -2,6 +2,9 @@ import type { PodFacts, PodSandbox } from '../../../base/core/pods.ts'
 import { tryParseReference } from '../../../base/core/reference.ts'
 import type { RepositoryName } from './image-access.ts'
 
+/** The wait for the list of pods. Together with the wait for silence, it stays below containerd's timeout of 30 s. */
+export const listingMs = 3_000
+
 /** A tag or a digest in a repository. */
 export type PulledName = RepositoryName & { readonly reference: string }
 
@@ -54,9 +57,11 @@ export function mayHidePull(
   )
 }
 
+/** Whether the pod's status shows that its last pull of the image has failed, with all of its credentials. */
+export const hasFailedPull = ({ images }: PodFacts, name: PulledName): boolean =>
+  images.some((image) => image.hasFailed && isSameName(image.name, name))
+
 /** Whether the pull has already failed for every waiting pod. */
 export function isRetry(waiting: readonly PodFacts[], name: PulledName): boolean {
-  const hasFailed = ({ images }: PodFacts) =>
-    images.some((image) => image.hasFailed && isSameName(image.name, name))
-  return waiting.length > 0 && waiting.every(hasFailed)
+  return waiting.length > 0 && waiting.every((pod) => hasFailedPull(pod, name))
 }

@@ -26,6 +26,8 @@ export interface TagFacts {
   readonly hasPage?: boolean
   /** The last pull was left to the registry, and has stored no image. */
   readonly isRetry?: boolean
+  /** The registry may have refused only this attempt's credentials, and the kubelet may have others to try. */
+  readonly hasUntriedCredentials?: boolean
 }
 
 /**
@@ -66,6 +68,7 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
   const { held, entry, check, publicBy } = facts
   if (held.length === 0) return { basis: 'cluster', detail: 'no live node knows the tag' }
   if (facts.isImport) return { basis: 'import', detail: 'an import defines the tag' }
+  if (facts.hasUntriedCredentials) return delegated('the kubelet may have further credentials')
   // Even without `private`, a registry that requires credentials decides on a build that was never public.
   const mayReplaceRegistry =
     !facts.isUnrestricted || publicBy !== undefined || (check !== undefined && check.state !== 'refused')
@@ -86,6 +89,17 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
   const usesCluster = entry === undefined ? predictsFailure(check, facts) : 'isSilent' in check
   const problem = problemOf(registry, check)
   return usesCluster ? unchecked(problem) : delegated(problem)
+}
+
+/**
+ * Whether containerd's failure at the registry may be due to its credentials, given Starling's own request.
+ * @param hasTimedOut the failure took as long as a timeout
+ */
+export function mayDependOnCredentials(check: TagCheck, hasTimedOut: boolean): boolean {
+  if (check.hasLogin) return true
+  // Containerd sends credentials only after a challenge. A firewall's refusal, unlike the registry's, may hide one from Starling.
+  if (check.state === 'refused' || check.state === 'missing') return check.refusedBy === undefined
+  return check.state === 'undecided' && !hasTimedOut
 }
 
 /** Without a second entry, Starling never learns containerd's result, so its own request stands in for it. */

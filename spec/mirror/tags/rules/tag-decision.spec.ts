@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
-import { decideTag, type TagDecision, type TagFacts } from '../../../../lib/mirror/tags/rules/tag-decision.ts'
+import {
+  decideTag,
+  mayDependOnCredentials,
+  type TagDecision,
+  type TagFacts,
+} from '../../../../lib/mirror/tags/rules/tag-decision.ts'
 
 const [held, other] = ['sha256:a', 'sha256:b'] as [Digest, Digest]
 const usual = { held: [held], isImport: false, entry: undefined, publicBy: undefined, isUnrestricted: false }
@@ -43,7 +48,21 @@ table('at the second entry', { entry: 'second', isUnrestricted: true }, [
   [{ check: down }, 'unchecked'],
   [{ check: refused }, 'registry'],
   [{ check: refused, publicBy: 'served' }, 'unchecked'],
+  [{ check: refused, publicBy: 'served', hasUntriedCredentials: true }, 'registry'],
 ])
+
+for (const [check, hasTimedOut, expected] of [
+  [{ ...refused, refusedBy: 'registry', hasLogin: true }, true, true],
+  [{ ...down, hasLogin: true }, false, true],
+  [{ ...refused, refusedBy: 'registry' }, false, false],
+  [refused, false, true],
+  [undecided, false, true],
+  [undecided, true, false],
+  [down, false, false],
+  [moved, false, false],
+] as const)
+  it(`a ${hasTimedOut ? 'timeout' : 'failure'} ${expected ? 'may be' : 'is not'} due to credentials after ${JSON.stringify(check)}`, () =>
+    assert.equal(mayDependOnCredentials(check, hasTimedOut), expected))
 
 table('without a second entry', {}, [
   [{ check: down }, 'unchecked'],

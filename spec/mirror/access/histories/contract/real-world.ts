@@ -12,6 +12,7 @@ import { setPrivate } from '../../../../integration/private-lab.ts'
 import { startContainerd } from '../../../../support/containerd.ts'
 import { createContainer } from '../../../../support/containers.ts'
 import { openCri } from '../../../../support/cri/client.ts'
+import { elapse } from '../../../../support/elapse.ts'
 import { installedSettings, withoutInstalled } from '../../../../support/installed.ts'
 import { writeOciArchive } from '../../../../support/oci-files.ts'
 import { runOrFail } from '../../../../support/processes.ts'
@@ -122,6 +123,7 @@ export async function startRealContract(bin?: string, checksTags = true, labOpti
     unload: async (node, name) => void (await lab.node(node).containerd.ctr('images', 'rm', name)),
     restart,
     images: (node) => lab.node(node).starling.ops('images'),
+    backOff: () => elapse(10_000, "the kubelet's back-off"),
     until: untilInRealTime,
   } satisfies ContractWorld
   const cleanup = undo.move()

@@ -13,6 +13,7 @@ import {
   type Import,
   type Load,
   type Pull,
+  type RegistryState,
   randomSteps,
   repositories,
   type Step,
@@ -46,6 +47,8 @@ export interface ContractWorld {
   unload(node: number, name: string): Promise<void>
   restart(node: number, whileStopped?: () => Promise<void>): Promise<void>
   images(node: number): Promise<readonly ImageView[]>
+  /** Lets the kubelet's first back-off pass. */
+  backOff(): Promise<unknown>
   readonly until: Until
 }
 
@@ -63,6 +66,8 @@ const newcomer = 2
 const grantMs = 90_000
 /** Nodes review their endpoints every 15 s. */
 const withdrawalMs = 25_000
+/** The registry's response does not depend on any credentials. */
+const outages: readonly RegistryState[] = ['failing', 'unreachable', 'maintenance', 'stalled']
 const closedReasons: readonly unknown[] = [
   'private',
   'namespaces',
@@ -198,7 +203,13 @@ class ContractHistory {
     // Before a kubelet's retry, the node learns that the page has overwritten its record of the tag.
     if (build === undefined && world.upstreams.state.registry === 'maintenance')
       await elapse(1000, "the kubelet's back-off")
-    if (hasEndedEarly && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
+    // A registry that responds may accept the pod's next credentials, so a build that is due comes one back-off later.
+    const isRefused =
+      control === undefined && 'tag' in pull && !outages.includes(world.upstreams.state.registry)
+    if (build === undefined && isRefused && this.#oracle.judge(pull, observed, build) === 'unavailable') {
+      await world.backOff()
+      build = await this.#pullOn(pull.node, pull)
+    } else if (hasEndedEarly && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
     const violation = this.#oracle.judge(pull, observed, build) ?? compareFailures(failures, hasEndedEarly)
     if (build === undefined || violation !== undefined) return { violation, build }
     const wasChecked =

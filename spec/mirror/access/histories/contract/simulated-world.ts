@@ -257,6 +257,7 @@ export async function startSimulatedContract(
         stopped = undefined
       }),
     images: async (node) => (await nodes.node(node).views.listImages({})).items,
+    backOff: () => nodes.pass(10_000),
     until: nodes.until,
     [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
   }

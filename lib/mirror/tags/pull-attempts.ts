@@ -1,0 +1,228 @@
+// The kubelet tries a pod's pull secrets and then the node's credentials, each in an attempt of its own, and stops at the first success.
+// It backs off only after all have failed. Containerd's requests name neither the pod nor the credentials, so Starling groups the
+// attempts of each image into rounds by their timing, and refines that with the pods' status where it may list them.
+
+import { silenceTiming } from '../../adapters/upstream/endpoint-state.ts'
+import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
+import { type ListPods, type PodFacts, userIdOf } from '../../base/core/pods.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import type { TagCheck } from '../../base/core/tag-check.ts'
+import { within } from '../../base/system/within.ts'
+import { hasFailedPull, listingMs, type PulledName, pullingPods } from '../access/rules/pulling-pods.ts'
+import { keyOf } from '../access/verdict.ts'
+import { retryMs } from './tag-pulls.ts'
+
+/** The kubelet's first back-off is ten seconds, so no retry comes sooner. */
+const backOffMs = 9_000
+/** A round ends if no attempt begins this long after the expected end of the last one. */
+const roundGapMs = 2_000
+/** Pods that have failed together retry within this time of each other, because the kubelet adds up to 5 s to each wait. */
+const retrySpreadMs = 15_000
+/** A refusal is reused for an attempt that begins this soon after the expected end of a failed one, until it has the maximum age. */
+const reuse = { gapMs: 500, maxAgeMs: 30_000 }
+const maxNames = 1_024
+const maxFailedRounds = 256
+
+export interface PullAttemptsOptions {
+  /** The repository that a rewritten name stands for. */
+  readonly originalOf: (registry: string, asked: string) => string
+  /** Undefined if Starling may not list this node's pods. */
+  readonly listPods: ListPods | undefined
+  readonly clock: Clock
+}
+
+/** Attempts that follow each other without a pause. They belong to one pod, or to several that start together. */
+interface Round {
+  /** The latest attempt has not failed. It has succeeded if the round ends like this. */
+  isPending: boolean
+  /** When the first entry left the latest attempt to the registry, and when that attempt is expected to end. */
+  leftMs: number
+  endMs: number
+  /** The latest attempt is the retry of a failed round. */
+  isRetry: boolean
+  /** The failed attempts. The round has at most this many pods. */
+  failures: number
+  /** The failed attempts that no other has followed yet. */
+  unfollowed: number
+  /** The earliest time of a retry. Set once the cluster's build has been withheld, so that the kubelet tries further credentials. */
+  retryDueMs?: number
+  /** The UIDs of the pods that were waiting whenever it was withheld. */
+  readonly pods: Set<string>
+  refusal?: { readonly check: TagCheck; readonly atMs: number } | undefined
+}
+
+/** A round in which the registry has refused every attempt. */
+interface FailedRound {
+  readonly pods: ReadonlySet<string>
+  /** The retries that may still come, and the period in which they can. */
+  retries: number
+  readonly dueMs: number
+  untilMs: number
+}
+
+interface History {
+  readonly name: PulledName
+  round: Round
+  /** The rounds since the last success. */
+  failed: FailedRound[]
+  /** How long containerd has last taken from the first entry to the second. */
+  registryMs: number
+}
+
+/** Containerd tries the registry twice before the second entry and once after it. The estimate has a margin of half that last try. */
+const lastTryMs = ({ registryMs }: History) => 0.75 * registryMs
+
+const newRound = (nowMs: number): Round => ({
+  isPending: false,
+  leftMs: nowMs,
+  endMs: nowMs,
+  isRetry: false,
+  failures: 0,
+  unfollowed: 0,
+  pods: new Set(),
+})
+
+/** Tells the kubelet's next credentials from its retry, and shares one check of the registry among a pod's credentials. */
+export class PullAttempts {
+  readonly #options: PullAttemptsOptions
+  readonly #histories = createLru<string, History>(maxNames)
+
+  constructor(options: PullAttemptsOptions) {
+    this.#options = options
+  }
+
+  /** Records a request that resolves a name, around the lookup that responds to it. */
+  async observe<Answer extends { readonly found: boolean }>(
+    asked: PulledName,
+    entry: MirrorEntry,
+    lookUp: () => Promise<Answer>,
+  ): Promise<Answer> {
+    const { originalOf, clock } = this.#options
+    const history = this.#historyOf({ ...asked, repository: originalOf(asked.registry, asked.repository) })
+    if (entry === 'first') this.#begin(history)
+    else if (history.round.isPending) history.registryMs = clock.monotonicMs() - history.round.leftMs
+    const answer = await lookUp()
+    const [{ round }, nowMs] = [history, clock.monotonicMs()]
+    if (entry === 'first') {
+      round.leftMs = nowMs
+      round.endMs = nowMs + (answer.found ? 0 : history.registryMs + lastTryMs(history))
+      // The cluster's build is no sign that the registry accepts any credentials.
+      if (answer.found && round.isRetry) round.isPending = false
+    } else if (answer.found) Object.assign(round, { isPending: false, endMs: nowMs })
+    else this.#fail(history, nowMs + lastTryMs(history))
+    return answer
+  }
+
+  /** Call when an attempt fails after it has resolved its tag: the registry has not served a part, or has sent a web page. */
+  downloadFailed({ registry, repository }: BlobName): void {
+    const original = this.#options.originalOf(registry, repository)
+    for (const history of this.#histories.values()) {
+      const { name, round } = history
+      if (name.registry !== registry || name.repository !== original || !round.isPending) continue
+      const nowMs = this.#options.clock.monotonicMs()
+      this.#withhold(round)
+      this.#fail(history, nowMs)
+    }
+  }
+
+  /** Whether containerd's last failure took as long as a timeout, which no refusal does. */
+  hasTimedOut(name: PulledName): boolean {
+    return (this.#histories.peek(keyOf(name))?.registryMs ?? 0) >= silenceTiming.silentAfterMs
+  }
+
+  /**
+   * Whether the registry has refused all credentials of the pod that is pulling. If not, the caller must withhold the cluster's build.
+   * Never rejects.
+   */
+  async hasTriedAll(name: PulledName): Promise<boolean> {
+    const history = this.#historyOf(name)
+    const { round, failed } = history
+    const waiting = await this.#waitingPods(name)
+    // Pods with the same namespace and secrets have the same credentials.
+    const refused = new Set(waiting.filter((pod) => hasFailedPull(pod, name)).map(userIdOf))
+    // A pod that has waited through a failed round has failed in it although its status lags, or it waits for something else.
+    const isNew = (pod: PodFacts) =>
+      !refused.has(userIdOf(pod)) && !failed.some(({ pods }) => pods.has(pod.uid))
+    // A pod's status may show a failure from before the registry began to refuse it.
+    const dueMs = failed[0]?.dueMs ?? round.retryDueMs ?? Infinity
+    const hasBackedOff = round.isRetry || (refused.size > 0 && this.#options.clock.monotonicMs() >= dueMs)
+    if (hasBackedOff && !waiting.some(isNew)) return true
+    this.#withhold(round)
+    for (const { uid } of waiting) round.pods.add(uid)
+    return false
+  }
+
+  /** The registry's demand for credentials, if Starling has seen it during the current attempt or those just before it. */
+  refusalOf(name: PulledName): TagCheck | undefined {
+    const refusal = this.#histories.peek(keyOf(name))?.round.refusal
+    return refusal && this.#options.clock.monotonicMs() - refusal.atMs < reuse.maxAgeMs
+      ? refusal.check
+      : undefined
+  }
+
+  /** Checks a name for a pull, unless `refusalOf` has the result. A reused refusal only leaves the attempt to the registry. */
+  async check(name: PulledName, request: () => Promise<TagCheck>): Promise<TagCheck> {
+    const known = this.refusalOf(name)
+    if (known !== undefined) return known
+    const check = await request()
+    const round = this.#histories.peek(keyOf(name))?.round
+    const isRefusal = (check.state === 'refused' || check.state === 'missing') && check.page === undefined
+    if (round && isRefusal && check.hasLogin)
+      round.refusal = { check, atMs: this.#options.clock.monotonicMs() }
+    return check
+  }
+
+  #historyOf(name: PulledName): History {
+    const history = this.#histories.get(keyOf(name)) ?? {
+      name,
+      round: newRound(this.#options.clock.monotonicMs()),
+      failed: [],
+      registryMs: 0,
+    }
+    this.#histories.set(keyOf(name), history)
+    return history
+  }
+
+  #begin(history: History): void {
+    const nowMs = this.#options.clock.monotonicMs()
+    const pauseMs = nowMs - history.round.endMs
+    if (pauseMs > roundGapMs) this.#endRound(history, nowMs)
+    const { round, failed } = history
+    if (round.unfollowed === 0 || pauseMs > reuse.gapMs) round.refusal = undefined
+    round.unfollowed = Math.max(0, round.unfollowed - 1)
+    const repeated = failed.find(
+      ({ retries, dueMs, untilMs }) => retries > 0 && dueMs <= nowMs && nowMs < untilMs,
+    )
+    if (repeated !== undefined) {
+      repeated.retries -= 1
+      repeated.untilMs = nowMs + retrySpreadMs
+    }
+    Object.assign(round, { isPending: true, isRetry: repeated !== undefined, endMs: nowMs })
+  }
+
+  #endRound(history: History, nowMs: number): void {
+    const { isPending, retryDueMs: dueMs, failures: retries, pods, endMs } = history.round
+    if (dueMs !== undefined) history.failed.push({ pods, retries, dueMs, untilMs: endMs + retryMs })
+    const isCurrent = ({ dueMs }: FailedRound) => nowMs - dueMs < retryMs
+    history.failed = isPending ? [] : history.failed.filter(isCurrent).slice(-maxFailedRounds)
+    history.round = newRound(nowMs)
+  }
+
+  #withhold(round: Round): void {
+    round.retryDueMs ??= this.#options.clock.monotonicMs() + backOffMs
+  }
+
+  #fail({ round }: History, endMs: number): void {
+    Object.assign(round, { isPending: false, endMs })
+    round.failures += 1
+    round.unfollowed += 1
+  }
+
+  /** Without the list, the timing decides alone. */
+  async #waitingPods(name: PulledName): Promise<PodFacts[]> {
+    const listing = this.#options.listPods?.()
+    const pods = listing && (await within(listingMs, listing).catch(() => undefined))
+    return pullingPods(pods ?? [], name).waiting
+  }
+}

@@ -1,0 +1,106 @@
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import type { IncomingMessage } from 'node:http'
+import { createServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
+import { text } from 'node:stream/consumers'
+import type { PullSecret } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
+import type { TestBlob, TestImage } from '../support/oci-image.ts'
+import { pullSecret } from '../support/upstream-registry.ts'
+
+/** The login fails with an `expired` secret. It succeeds with a `foreign` one, which has no access to any repository. */
+export const secrets = {
+  valid: pullSecret,
+  expired: { username: pullSecret.username, password: 'expired' },
+  foreign: { username: 'other-team', password: 'other' },
+} satisfies Record<string, PullSecret>
+
+export interface RepositoryRules {
+  readonly scheme: 'Basic' | 'Bearer'
+  readonly admits: 'anyone' | 'valid' | 'none'
+  /** The status for a client that has passed the login, but is not admitted. */
+  readonly refusal: number
+  /** Replaces the response to an admitted client's GET of a manifest, unless it has the valid secret. */
+  readonly quota?: number
+  readonly latencyMs?: number
+}
+
+type User = keyof typeof secrets | 'anonymous'
+
+function userOf(login: string): User {
+  const known = Object.entries(secrets).find(([, one]) => `${one.username}:${one.password}` === login)
+  return (known?.[0] as User | undefined) ?? (login === '' ? 'anonymous' : 'expired')
+}
+
+async function loginOf(request: IncomingMessage): Promise<User> {
+  const form = new URLSearchParams(await text(request))
+  if (form.has('username')) return userOf(`${form.get('username')}:${form.get('password')}`)
+  const [scheme, value = ''] = request.headers.authorization?.split(' ') ?? []
+  return scheme === 'Bearer' ? (value as User) : userOf(atob(value))
+}
+
+/** A registry in which each repository has its own login and refusal. Below `/site`, it is a web site that responds 200 to any path. */
+export async function startLoginRegistry(
+  tls: { readonly certFile: string; readonly keyFile: string },
+  address: string,
+  port = 0,
+) {
+  const rules = new Map<string, RepositoryRules>()
+  /** By `repository reference`. */
+  const content = new Map<string, TestBlob>()
+  /** The requests of Starling itself, for each repository. */
+  const ownRequests = new Map<string, number>()
+  const options = { cert: await readFile(tls.certFile), key: await readFile(tls.keyFile) }
+  const server = createServer(options, async (request, response) => {
+    const { url = '', headers, method } = request
+    if (url.startsWith('/site/'))
+      return void response
+        .writeHead(200, { 'content-type': 'text/html', 'content-length': 7 })
+        .end('<html>\n')
+    const [, repository = '', kind, reference] =
+      /^\/v2\/(.+)\/(manifests|blobs|token)\/([^?]*)/.exec(url) ?? []
+    const { scheme = 'Bearer', admits, refusal = 401, quota, latencyMs = 0 } = rules.get(repository) ?? {}
+    const user = await loginOf(request)
+    if (headers['user-agent']?.startsWith('starling'))
+      ownRequests.set(repository, (ownRequests.get(repository) ?? 0) + 1)
+    await elapse(latencyMs, "the registry's latency")
+    response.setHeader('docker-distribution-api-version', 'registry/2.0')
+    const fail = (status: number) => {
+      const realm = `https://${headers.host}/v2/${repository}/token/`
+      if (status === 401) response.setHeader('www-authenticate', `${scheme} realm="${realm}",service="lab"`)
+      response.writeHead(status, { 'content-length': 0 }).end()
+    }
+    if (user === 'expired') return fail(401)
+    if (kind === 'token') return void response.end(JSON.stringify({ token: user, access_token: user }))
+    const needsLogin = scheme === 'Bearer' || admits !== 'anyone'
+    if (headers.authorization === undefined && needsLogin) return fail(401)
+    if (admits !== 'anyone' && admits !== user) return fail(refusal)
+    if (quota && user !== 'valid' && method === 'GET' && kind === 'manifests') return fail(quota)
+    const blob = content.get(`${repository} ${reference}`)
+    if (blob === undefined) return fail(404)
+    const { mediaType, size, digest } = blob.descriptor
+    response.writeHead(200, {
+      'content-type': mediaType,
+      'content-length': size,
+      'docker-content-digest': digest,
+    })
+    response.end(Buffer.concat(await Array.fromAsync(blob.bytes())))
+  })
+  await once(server.listen(port, address), 'listening')
+  return {
+    host: `${address}:${(server.address() as AddressInfo).port}`,
+    rules,
+    ownRequests,
+    /** Points the tag `1` to an image. */
+    push(repository: string, image: TestImage): void {
+      for (const [digest, blob] of image.blobs) {
+        content.set(`${repository} ${digest}`, blob)
+        if (digest === image.root.digest) content.set(`${repository} 1`, blob)
+      }
+    },
+    [Symbol.dispose]: () => server.close().closeAllConnections(),
+  }
+}
+
+export type LoginRegistry = Awaited<ReturnType<typeof startLoginRegistry>>

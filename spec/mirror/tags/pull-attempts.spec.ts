@@ -1,0 +1,191 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { PodFacts } from '../../../lib/base/core/pods.ts'
+import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
+import { PullAttempts } from '../../../lib/mirror/tags/pull-attempts.ts'
+import { fc } from '../../support/fast-check.ts'
+
+const name = { registry: 'r.test', repository: 'app', reference: '1' }
+const refused: TagCheck = { state: 'refused', hasCredentials: false, hasLogin: true }
+
+interface Pod {
+  readonly atMs: number
+  /** Whether the registry accepts each of its credentials, in the kubelet's order. */
+  readonly credentials: readonly boolean[]
+}
+
+/** A kubelet that pulls one image at a time, and a containerd whose every try at the registry takes `tryMs`. */
+function createNode({ listsPods = false, tryMs = 100 } = {}) {
+  const state = { nowMs: 0, checks: 0, check: refused, others: [] as PodFacts[] }
+  let waiting: (Pod & { dueMs: number; backOffs: number; index: number })[] = []
+  const factsOf = (uid: string, namespace: string, hasFailed: boolean): PodFacts => ({
+    namespace,
+    name: uid,
+    uid,
+    pullSecrets: [],
+    isFinished: false,
+    images: [{ name: 'r.test/app:1', isAwaited: true, hasFailed }],
+    pullErrors: [],
+  })
+  const listPods = async () => [
+    ...state.others,
+    ...waiting
+      .filter(({ atMs }) => atMs <= state.nowMs)
+      .map(({ index, credentials, backOffs }) => factsOf(`${index}`, `${credentials}`, backOffs > 0)),
+  ]
+  const attempts = new PullAttempts({
+    originalOf: (_, asked) => asked.replace('rewritten/', ''),
+    listPods: listsPods ? listPods : undefined,
+    clock: { monotonicMs: () => state.nowMs, wallMs: () => 0 },
+  })
+  const asked = { ...name, repository: 'rewritten/app' }
+  const check = () =>
+    attempts.check(name, async () => {
+      state.checks += 1
+      return state.check
+    })
+
+  async function attempt(isAccepted: boolean) {
+    await attempts.observe(asked, 'first', () => check().then(() => ({ found: false })))
+    state.nowMs += tryMs
+    if (isAccepted) return 'registry'
+    state.nowMs += tryMs
+    const { found } = await attempts.observe(asked, 'second', async () => {
+      await check()
+      return { found: await attempts.hasTriedAll(name) }
+    })
+    if (found) return 'cluster'
+    state.nowMs += tryMs
+    return undefined
+  }
+
+  /** Returns the source of each pod's image, and the number of its back-offs. */
+  async function start(...pods: Pod[]): Promise<string[]> {
+    const results: string[] = []
+    waiting = pods.map((pod, index) => ({ ...pod, index, dueMs: pod.atMs, backOffs: 0 }))
+    for (let pod = waiting[0]; pod !== undefined; pod = waiting.sort((a, b) => a.dueMs - b.dueMs)[0]) {
+      state.nowMs = Math.max(state.nowMs, pod.dueMs)
+      let source: string | undefined
+      for (const isAccepted of pod.credentials) source ??= await attempt(isAccepted)
+      if (source === undefined && pod.backOffs < 5) pod.dueMs = state.nowMs + 10_000 * 2 ** pod.backOffs++
+      else results[waiting.shift()?.index ?? 0] = `${source} ${pod.backOffs}`
+    }
+    return results
+  }
+  return { state, attempts, attempt, start, factsOf }
+}
+
+const secrets = (refusedCount: number, ...last: boolean[]) => [...Array(refusedCount).fill(false), ...last]
+
+for (const listsPods of [false, true])
+  describe(listsPods ? "with the node's pods" : 'by timing alone', () => {
+    it("every pod with a valid secret gets the registry's build at once", () =>
+      fc.assert(
+        fc.asyncProperty(
+          fc.array(fc.tuple(fc.nat(60_000), fc.nat(6)), { minLength: 1, maxLength: 8 }),
+          fc.integer({ min: 1, max: 12_000 }),
+          async (starts, tryMs) => {
+            const pods = starts
+              .sort(([a], [b]) => a - b)
+              .map(([atMs, count]) => ({ atMs, credentials: secrets(count, true) }))
+            const results = await createNode({ listsPods, tryMs }).start(...pods)
+            assert.deepEqual(new Set(results), new Set(['registry 0']))
+          },
+        ),
+      ))
+
+    it('pods that start together wait one back-off if the registry refuses everyone', async () => {
+      for (const [count, refusedCount, tryMs] of [
+        [1, 1, 10],
+        [1, 5, 4_000],
+        [4, 1, 100],
+        [4, 3, 100],
+      ] as const) {
+        const pods = Array(count).fill({ atMs: 0, credentials: secrets(refusedCount) })
+        assert.deepEqual(
+          await createNode({ listsPods, tryMs }).start(...pods),
+          Array(count).fill('cluster 1'),
+        )
+      }
+    })
+
+    it("a pod that starts during another's back-off, or after its retry, tries all of its secrets", async () => {
+      for (const atMs of [1_000, 5_000, 8_000, 11_000, 30_000]) {
+        const pods = [
+          { atMs: 0, credentials: secrets(1) },
+          { atMs, credentials: secrets(1, true) },
+        ]
+        assert.equal((await createNode({ listsPods }).start(...pods))[1], 'registry 0', `${atMs}`)
+      }
+    })
+
+    it('a success ends the evidence of an earlier refusal', async () => {
+      const { state, attempt, start } = createNode({ listsPods })
+      for (const isAccepted of [false, false, false]) await attempt(isAccepted)
+      state.nowMs = 5_000
+      await attempt(true)
+      assert.deepEqual(await start({ atMs: 20_000, credentials: secrets(1, true) }), ['registry 0'])
+    })
+  })
+
+describe("the node's pods", () => {
+  it("tell a new pod from another's retry", async () => {
+    const pods = [
+      { atMs: 0, credentials: secrets(2) },
+      { atMs: 10_000, credentials: secrets(1, true) },
+    ]
+    assert.equal((await createNode({ listsPods: true }).start(...pods))[1], 'registry 0')
+  })
+
+  it('end the wait of pods whose attempts leave no pause', async () => {
+    const pods = Array(20).fill({ atMs: 0, credentials: secrets(2) })
+    const results = await createNode({ listsPods: true, tryMs: 300 }).start(...pods)
+    assert.deepEqual(
+      results.filter((result) => !/^cluster [01]$/.test(result)),
+      [],
+    )
+  })
+
+  it('do not block a retry if one of them waits for something else', async () => {
+    const { state, start, factsOf } = createNode({ listsPods: true })
+    state.others = [factsOf('stuck', 'other', false)]
+    assert.deepEqual(await start({ atMs: 0, credentials: secrets(1) }), ['cluster 1'])
+  })
+
+  it('do not count a failure from before the refusal', async () => {
+    const { state, attempt, factsOf } = createNode({ listsPods: true })
+    state.others = [factsOf('old', 'other', true)]
+    assert.deepEqual([await attempt(false), await attempt(true)], [undefined, 'registry'])
+  })
+})
+
+describe('the check of the registry', () => {
+  it("is shared by a pod's secrets, and repeated for the next pull", async () => {
+    const { state, start } = createNode({ tryMs: 900 })
+    await start({ atMs: 0, credentials: secrets(4, true) })
+    assert.equal(state.checks, 1)
+    await start({ atMs: 0, credentials: [true] })
+    assert.equal(state.checks, 2)
+  })
+
+  it('is repeated after a back-off, after half a minute, and unless the registry demands credentials', async () => {
+    for (const [check, credentials, checks] of [
+      [refused, secrets(1), 2],
+      [refused, secrets(14, true), 2],
+      [{ state: 'down', problem: '' }, secrets(1, true), 3],
+    ] as const) {
+      const { state, start } = createNode({ tryMs: 900 })
+      state.check = check
+      await start({ atMs: 0, credentials })
+      assert.equal(state.checks, checks)
+    }
+  })
+})
+
+it('a failed download counts like a refusal, once for each attempt', async () => {
+  const { state, attempts, attempt } = createNode()
+  await attempt(true)
+  for (let layer = 0; layer < 3; layer++) attempts.downloadFailed({ ...name, digest: 'sha256:a' as never })
+  state.nowMs += 10_000
+  assert.deepEqual([await attempt(false), await attempt(false)], ['cluster', undefined])
+})
