@@ -13,6 +13,7 @@ const packages = {
   helm3: 'kubernetes-helm=3',
   'kube-apiserver': 'kubernetes-server=1.34',
   'kube-controller-manager': 'kubernetes-server=1.34',
+  'kube-proxy': 'kubernetes-node=1.34',
   'kube-scheduler': 'kubernetes-server=1.34',
   kubelet: 'kubernetes-node=1.34',
   'oldest-kube-apiserver': 'kubernetes-server=1.25',

@@ -1,6 +1,6 @@
 import { execFileSync, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { onEarlyExit, runOrFail } from '../processes.ts'
+import { onEarlyExit, runOrFail, runToEnd } from '../processes.ts'
 import { skipWithout } from '../requirements.ts'
 import type { CuttableNetwork } from './network.ts'
 
@@ -66,6 +66,8 @@ export interface NamespaceNetwork extends CuttableNetwork {
   siteBytes(): number
   /** Changes the rate of the remote site's WAN link in both directions. */
   setSiteRate(rate: string): Promise<void>
+  /** Limits what the host sends from these TCP ports to the nodes, in total. Undefined removes the limit. */
+  setHostRate(ports: readonly number[], rate: string | undefined): Promise<void>
   /** Sets the congestion control of the host's new connections in this network. Without a name, the default applies. */
   setHostCongestionControl(name?: string): Promise<void>
   /** Sets the congestion control of the nodes' new connections. */
@@ -124,6 +126,20 @@ async function addLink(link: Link, bridge: string, { rate, mtu }: NamespaceOptio
 async function limitRate({ namespace, device }: Link, rate: string, only?: Direction): Promise<void> {
   if (only !== 'outbound') await runOrFail('tc', tbf(device, rate))
   if (only !== 'inbound') await runOrFail('tc', ['-n', namespace, ...tbf('eth0', rate)])
+}
+
+async function limitPorts(device: string, ports: readonly number[], rate: string | undefined): Promise<void> {
+  // A queue cannot be replaced by one of its own kind, and deleting it fails if there is none.
+  await runToEnd('tc', ['qdisc', 'delete', 'dev', device, 'root'])
+  if (rate === undefined) return
+  const commands = [
+    `qdisc add dev ${device} root handle 1: htb`,
+    `class add dev ${device} parent 1: classid 1:1 htb rate ${rate} burst 256kb cburst 256kb quantum 60000`,
+    ...ports.map(
+      (port) => `filter add dev ${device} parent 1: protocol ip u32 match ip sport ${port} 0xffff flowid 1:1`,
+    ),
+  ]
+  await runOrFail('tc', ['-batch', '-'], { input: `${commands.join('\n')}\n` })
 }
 
 /** The bridge of a remote site, and the two ends of its WAN link. */
@@ -204,6 +220,7 @@ export async function namespaceNetwork(
       await runOrFail('ip', ['address', 'add', `${prefix}.${last}/24`, 'dev', bridge])
       return `${prefix}.${last}`
     },
+    setHostRate: (ports, rate) => limitPorts(bridge, ports, rate),
     async setHostCongestionControl(name) {
       const route = [`${prefix}.0/24`, 'dev', bridge, 'src', `${prefix}.254`]
       await runOrFail('ip', ['route', 'replace', ...route, ...(name === undefined ? [] : ['congctl', name])])

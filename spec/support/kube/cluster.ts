@@ -1,6 +1,6 @@
-import { writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { namespaceNetwork } from '../cluster/namespaces.ts'
+import { type NamespaceNetwork, namespaceNetwork } from '../cluster/namespaces.ts'
 import { eventually } from '../eventually.ts'
 import { tempFolder } from '../temp-folder.ts'
 import { makeTestAuthority, makeTestCluster, type TestTrustOptions } from '../test-trust.ts'
@@ -20,8 +20,11 @@ export interface KubeCluster extends AsyncDisposable {
   readonly dir: string
   readonly control: ControlPlane
   readonly machines: readonly KubeMachine[]
-  /** Boots one of the cluster's two spare machines. It becomes a Node when its kubelet is enabled. */
+  readonly network: NamespaceNetwork
+  /** Boots a spare machine. It becomes a Node when its kubelet is enabled. */
   addMachine(registration: Registration): Promise<KubeMachine>
+  /** Ends a machine, and deletes its files. The caller deletes its Node. */
+  removeMachine(machine: KubeMachine): Promise<void>
   /** `registry.test` on port 443. */
   readonly registry: UpstreamRegistry
   /** Starts another registry under the same name, such as one that requires credentials. */
@@ -36,17 +39,26 @@ export interface KubeCluster extends AsyncDisposable {
 }
 
 export const sandboxImage = 'images.test/sandbox:1'
+export const pulledSandboxImage = `${registryName}/sandbox:1`
+
+export interface ClusterOptions {
+  /** How often `addMachine` can be called. Default: 2. */
+  readonly spareMachines?: number
+  /** The machines pull the sandbox image from the registry, instead of having it from the start. */
+  readonly pullsSandbox?: boolean
+}
 
 /** Starts the cluster and waits until all machines are ready, which takes 10 s on an idle host. */
 export async function startKubernetes(
   programs: KubePrograms,
   count: number,
   layout = standardLayout,
+  { spareMachines = 2, pullsSandbox = false }: ClusterOptions = {},
 ): Promise<KubeCluster> {
   const undo = new AsyncDisposableStack()
   try {
     const { path: dir } = undo.use(await tempFolder('kube'))
-    const network = undo.use(await namespaceNetwork(count + 2))
+    const network = undo.use(await namespaceNetwork(count + spareMachines))
     const address = network.hostAddress
     const file = (name: string) => join(dir, name)
     const authority = await makeTestAuthority()
@@ -67,14 +79,17 @@ export async function startKubernetes(
 
     const registry = await startRegistry({ port: 443 })
     const control = undo.use(await startControlPlane(programs, file('control'), address, file('hosts')))
+    const sandbox = await sleepingImage('sandbox')
+    if (pullsSandbox) await registry.store('sandbox', '1', sandbox)
+    const settings = { sandboxImage: pullsSandbox ? pulledSandboxImage : sandboxImage, layout }
     const startMachine = async (index: number, registration: Registration) => {
       const name = `node-${index + 1}`
       const { kubelet } = programs
       const { kubeconfig } = control
-      const place = { name, dir: file(name), network, index, kubelet, kubeconfig, sandboxImage, layout }
+      const place = { name, dir: file(name), network, index, kubelet, kubeconfig, ...settings }
       const machine = undo.use(await kubeMachine({ ...place, ...registration, caFile: file('ca.crt') }))
       await machine.boot()
-      await importImage([machine], sandboxImage, await sleepingImage('sandbox'))
+      if (!pullsSandbox) await importImage([machine], sandboxImage, sandbox)
       return machine
     }
     const machines = await Promise.all(
@@ -86,17 +101,24 @@ export async function startKubernetes(
       return nodes.match(/ Ready /g)?.length === count
     }
     await eventually(areReady, { timeoutMs: 60_000, intervalMs: 200, what: 'all machines are ready' })
+    let nextIndex = count
     return {
       dir,
+      network,
       control,
       machines,
       registry,
       startRegistry,
       issueCertificate,
       async addMachine(registration) {
-        const machine = await startMachine(machines.length, registration)
+        const machine = await startMachine(nextIndex++, registration)
         machines.push(machine)
         return machine
+      },
+      async removeMachine(machine) {
+        machines.splice(machines.indexOf(machine), 1)
+        await machine.halt()
+        await rm(file(machine.name), { recursive: true, force: true })
       },
       [Symbol.asyncDispose]: () => undo.disposeAsync(),
     }

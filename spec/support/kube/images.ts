@@ -55,6 +55,14 @@ export function nodeImage(): Promise<PlatformImage> {
   return builtNodeImage
 }
 
+/** Like `nodeImage`, but compressed and filled to a download size. */
+export async function nodeImageOfSize(sizeBytes: number): Promise<PlatformImage> {
+  const layers = [{ sizeBytes: 0, files: await baseFiles(), gzip: true }]
+  const base = await buildImage({ seed: 'node', layers })
+  const filler = { sizeBytes: Math.max(0, sizeBytes - (base.layers[0]?.size ?? 0)), gzip: 'stored' } as const
+  return buildImage({ seed: 'node-filler', base, layers: [filler], env: ['PATH=/usr/bin:/bin'] })
+}
+
 /**
  * Starling's image, built from host files with the Dockerfile's entrypoint and environment. `spec/packaging` builds the
  * Dockerfile itself, which takes longer.

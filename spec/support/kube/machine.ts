@@ -39,6 +39,8 @@ export interface KubeMachine extends AsyncDisposable {
 export interface Registration {
   readonly zone: string
   readonly taints?: readonly { readonly key: string; readonly effect: string }[]
+  /** Further fields of the kubelet's configuration. */
+  readonly kubeletSettings?: object
 }
 
 export interface MachinePlace extends Registration {
@@ -141,10 +143,12 @@ const kubeletConfig = (dnsServer: string, socket: string) => ({
   syncFrequency: '2s',
 })
 
+/** Where a machine's directory has a path. The machine mounts `lib` and `log` below /var, and lays `etc` over /etc. */
+export const storedPath = (path: string): string => path.replace(/^\/(var\/)?/, '')
+
 async function writeFiles(place: MachinePlace): Promise<void> {
   const { dir, network, kubeconfig, layout } = place
-  // The machine mounts `lib` at /var/lib, and lays `etc` over /etc.
-  const configDir = layout.configDir.replace(/^\/(var\/)?/, '')
+  const configDir = storedPath(layout.configDir)
   for (const name of ['work', 'lib', 'log', `${configDir}/certs.d`, 'etc/kubernetes', 'etc/cni/net.d'])
     await mkdir(join(dir, name), { recursive: true })
   await writeFile(
@@ -157,6 +161,7 @@ async function writeFiles(place: MachinePlace): Promise<void> {
     'kubernetes/kubelet.yaml': stringify({
       ...kubeletConfig(network.hostAddress, layout.socket),
       registerWithTaints: place.taints,
+      ...place.kubeletSettings,
     }),
     'kubernetes/kubelet.conf': await readFile(kubeconfig, 'utf8'),
     'resolv.conf': `nameserver ${network.hostAddress}\n`,

@@ -17,8 +17,13 @@ const quote = (words: readonly string[]) =>
  * Creates a user's shell in a clone, with the real kubectl and Helm, but without Docker and SSH. The clone already has its
  * dependencies. `kubectl starling` is the plugin of the built package, and `bin/kubectl-starling` that of the sources.
  * `HELM_PROGRAM` selects another Helm. As on a K3s server, `KUBECONFIG` is unset and only kubectl finds the file.
+ * @param helmValues arguments that each installation gets
  */
-export async function openWorkstation(cluster: KubeCluster, programs: KubePrograms): Promise<Shell> {
+export async function openWorkstation(
+  cluster: KubeCluster,
+  programs: KubePrograms,
+  helmValues = apiServerValues(cluster),
+): Promise<Shell> {
   const [bin, clone] = [join(cluster.dir, 'bin'), join(cluster.dir, 'clone')]
   for (const dir of [bin, clone]) await mkdir(dir)
   for (const name of ['bin', 'deploy']) await symlink(join(projectDir, name), join(clone, name))
@@ -27,7 +32,7 @@ export async function openWorkstation(cluster: KubeCluster, programs: KubeProgra
     docker: 'exit 127',
     ssh: 'exit 127',
     npm: '[ "$*" = ci ]',
-    helm: `case $1 in install | upgrade) set -- "$@" ${quote(apiServerValues(cluster))};; esac
+    helm: `case $1 in install | upgrade) set -- "$@" ${quote(helmValues)};; esac
       exec \${HELM_PROGRAM:-${programs.helm}} "$@"`,
     // A pod has no such file.
     kubectl: `[ -n "$KUBECONFIG$KUBERNETES_SERVICE_HOST" ] || export KUBECONFIG=${cluster.control.kubeconfig}

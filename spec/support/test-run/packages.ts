@@ -14,6 +14,7 @@ export const packages: Readonly<Record<string, string>> = {
   'docker-registry': 'docker-registry',
   iproute2: 'ip',
   nftables: 'nft',
+  iptables: 'iptables',
   ethtool: 'ethtool',
   'kubernetes-client': 'kubectl',
   'qemu-user': 'qemu-aarch64',
