@@ -38,6 +38,24 @@ it("the chart's loader restores a packed program, also after its parts are gone,
   assert.deepEqual(globSync('{good,bad}/*/*', { cwd: dir.path }), ['good/bin/starling'])
 })
 
+it("the chart's loader runs its further arguments with the unpacked program, and has its exit code", async () => {
+  await using dir = await tempFolder('program')
+  const path = (name: string) => join(dir.path, name)
+  for (const name of ['built/bin', 'parts']) await mkdir(path(name), { recursive: true })
+  await writeFile(
+    path('built/bin/starling.js'),
+    'console.log(process.argv.slice(2).join()); process.exitCode = 3',
+  )
+  const { digest, parts } = await packProgram(path('built'))
+  await writeFile(path('parts/0'), Buffer.concat(parts))
+  const loader = await readFile(join(projectDir, 'deploy/helm/starling/load-program.cjs'), 'utf8')
+  const args = ['-e', loader, digest, path('parts'), path('to'), 'installer', 'copy-cas']
+  assert.partialDeepStrictEqual(await runToEnd(process.execPath, args), {
+    code: 3,
+    stdout: 'installer,copy-cas\n',
+  })
+})
+
 it('the chart names the version of Node.js that the tests use', async () => {
   const { defaults } = await readChart()
   for (const version of Object.values(readPackageFile().optionalDependencies as object))

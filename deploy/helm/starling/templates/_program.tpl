@@ -40,14 +40,22 @@ command: [node, --max-semi-space-size=2, /opt/starling/bin/starling.js]
 {{- end }}
 {{- end }}
 
+{{- /* Unpacks the program. If the container has args, it then runs them as a command line of starling. */}}
+{{- define "starling.loaderCommand" -}}
+{{- list "node" "-e" (.Files.Get "load-program.cjs") .Values.program.digest "/parts" "/opt/starling" | toJson }}
+{{- end }}
+
+{{- define "starling.loaderMounts" -}}
+- {name: program-parts, mountPath: /parts, readOnly: true}
+- {name: program, mountPath: /opt/starling}
+{{- end }}
+
 {{- define "starling.programLoader" -}}
 {{- if include "starling.usesProgram" . -}}
 - name: program
   {{- include "starling.container" . | nindent 2 }}
-  command: [node, -e, {{ .Files.Get "load-program.cjs" | toJson }}, {{ quote .Values.program.digest }}, /parts, /opt/starling]
-  volumeMounts:
-    - {name: program-parts, mountPath: /parts, readOnly: true}
-    - {name: program, mountPath: /opt/starling}
+  command: {{ include "starling.loaderCommand" . }}
+  volumeMounts: {{- include "starling.loaderMounts" . | nindent 4 }}
 {{- end }}
 {{- end }}
 

@@ -94,8 +94,12 @@ spec:
         seLinuxOptions: {{- toYaml . | nindent 10 }}
         {{- end }}
       {{- if or (include "starling.usesProgram" .) .Values.hostCAs .Values.extraInitContainers }}
+      {{- /* The kubelet needs up to a second to notice the end of each init container, so host-cas also loads the program if it is next. */}}
+      {{- $loadsWithCas := and (include "starling.usesProgram" .) .Values.hostCAs (not .Values.extraInitContainers) }}
       initContainers:
+        {{- if not $loadsWithCas }}
         {{- with include "starling.programLoader" . }}{{ nindent 8 . }}{{ end }}
+        {{- end }}
         {{- with .Values.extraInitContainers }}{{ toYaml . | nindent 8 }}{{ end }}
         {{- if .Values.hostCAs }}
         # The paths differ between nodes, and a missing one would keep the pod from starting, so the files are copied.
@@ -103,12 +107,13 @@ spec:
         - name: host-cas
           {{- $container := include "starling.commandContainer" . | fromYaml }}
           {{- $_ := set $container.securityContext.capabilities "add" (list "DAC_READ_SEARCH") }}
+          {{- if $loadsWithCas }}{{ $_ := set $container "command" (include "starling.loaderCommand" . | fromJsonArray) }}{{ end }}
           {{- toYaml $container | nindent 10 }}
           args: [installer, copy-cas, {{ quote $containerd.certsDir }}, /etc/starling-cas]
           volumeMounts:
             - {name: host, mountPath: /host, readOnly: true}
             - {name: host-cas, mountPath: /etc/starling-cas}
-            {{- with include "starling.programMount" . }}{{ nindent 12 . }}{{ end }}
+            {{- with include (ternary "starling.loaderMounts" "starling.programMount" (not (empty $loadsWithCas))) . }}{{ nindent 12 . }}{{ end }}
         {{- end }}
       {{- end }}
       containers:

@@ -100,6 +100,16 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
     resources,
     terminationMessagePolicy: 'FallbackToLogsOnError',
   }
+  // The agent's loader may also copy the host's CAs, with arguments, mounts and a capability that a task must not get.
+  const loaders = (pod.initContainers ?? [])
+    .filter((one) => one.volumeMounts?.some(({ name }) => name === 'program-parts'))
+    .slice(0, 1)
+    .map((one) => ({
+      name: 'program',
+      ...common,
+      command: one.command,
+      volumeMounts: one.volumeMounts?.filter(isProgram) ?? [],
+    }))
   const labels = { [nameLabel]: task.name }
   return {
     apiVersion: 'apps/v1',
@@ -120,7 +130,7 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
           imagePullSecrets: pod.imagePullSecrets,
           securityContext: pod.securityContext,
           initContainers: [
-            ...(pod.initContainers ?? []).filter(isProgram).map((loader) => ({ ...loader, resources })),
+            ...loaders,
             {
               name: 'task',
               ...common,
