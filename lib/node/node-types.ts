@@ -16,6 +16,8 @@ export interface StartOptions {
   readonly discoverPeers?: ((resolved: readonly Endpoint[]) => Promise<readonly Endpoint[]>) | undefined
   /** The status reports the listed nodes that are missing, and ignores dead nodes that are not listed. */
   readonly expectedNodes?: ExpectedNodes | undefined
+  /** Resolves once further variables of `configFile` are in the environment. The node starts without them, and then applies them. */
+  readonly lateVariables?: Promise<void> | undefined
   /** `public.duringOutage: namespaces` needs it. */
   readonly listPods?: ListPods | undefined
 }

@@ -65,6 +65,7 @@ export async function startNode(
     followSettings(parts, mirror)
     await startSharing(running, parts, mirror)
     isStarting = false
+    void options.lateVariables?.then(() => (signal.aborted ? undefined : parts.settings.reloadVariables()))
     await identity.agent?.start()
     log.info({ name: config.node.name, role, peerId: identity.credentials.current().peerId }, 'node started')
     return runningNode(context, parts, view)

@@ -78,7 +78,8 @@ function interfaceOf({ clock, log }: PeerNetworkOptions, parts: Parts): Omit<Pee
       catalog.setMirrors(next.mirrors)
       imageAccess.settingsChanged()
       tags.notes.update()
-      membership.setFacts({ privateHash: hashPrivate(resolveConfig(next.config).access) })
+      const privateHash = hashPrivate(resolveConfig(next.config).access)
+      membership.setFacts({ privateHash, zone: next.config.node.zone })
     },
     order: (members) => selector.order(members),
     avoidedOf: (peerId) => avoidedView(selector.penaltyOf(peerId), clock),

@@ -47,7 +47,7 @@ function launch(t: TestContext, node: TestNode, args: readonly string[], variabl
 
 changes(
   'starling agent',
-  'finds its zone and its peers in Kubernetes, pins its image, removes its taint, and stops on SIGTERM',
+  'starts without the API server, then finds its zone and its peers there, pins its image, removes its taint, and stops on SIGTERM',
   async (t) => {
     const image = await cluster.registry.push()
     await b.pull(image)
@@ -69,7 +69,14 @@ changes(
       STARLING_PROGRAM_DIR: b.at('missing'),
       STARLING_PROGRAM_DIGEST: '0',
     }
+    const reachable = Promise.withResolvers<void>()
+    t.after(() => reachable.resolve())
+    api.reachable = reachable.promise
     const { child, ask, status } = launch(t, b, ['agent', ...options], variables)
+    const metrics = async () => (await opsGet(b.at('ops.sock'), '/api/v1/metrics', waits.timeoutMs)).body
+    const zonesInMetrics = async () => (await metrics()).match(/(?<=^starling_node_info.*zone=")\w*/gm)
+    await becomes(async () => [await b.usesMirror(), await zonesInMetrics()], [true, ['']])
+    reachable.resolve()
     await becomes(() => api.node.spec.taints, [])
     const { zone, members, problemDetails = [] } = await status()
     const codes = problemDetails.map(({ code }) => code)
@@ -77,16 +84,15 @@ changes(
       [zone, members.alive, codes.includes('PROGRAM_MISSING'), codes.includes('CONFIG_INEFFECTIVE')],
       ['east', 2, true, false],
     )
+    assert.deepEqual([await zonesInMetrics(), codes.includes('RESTART_REQUIRED')], [['east'], false])
+    await becomes(() => a.view.peers().find(({ name }) => name === 'b')?.zone, 'east')
     await becomes(async () => [b.hasPinned(image), await b.usesMirror()], [true, true])
     await b.write({ removeHostsAtStop: true }, '# revision: 0123abcd\n')
     await becomes(
       async () => (await ask<ClusterHealthView>('cluster')).nodes.find(({ self }) => self)?.configRevision,
       '0123abcd',
     )
-    assert.match(
-      (await opsGet(b.at('ops.sock'), '/api/v1/metrics', waits.timeoutMs)).body,
-      /^starling_expected_nodes 3$/m,
-    )
+    assert.match(await metrics(), /^starling_expected_nodes 3$/m)
     await endBy(child, 'SIGTERM')
     assert.deepEqual([child.exitCode, await b.usesMirror()], [0, false])
     await becomes(() => a.view.peers().find(({ name }) => name === 'b')?.state, 'left')

@@ -77,7 +77,7 @@ export async function readExternalIp(
   }
   const address = (await retry(attempt, options, signal)) ?? ''
   if (address === '')
-    options.log.warn({ timedOut: timeout.aborted }, 'found no ExternalIP in the Node; starting without one')
+    options.log.warn({ timedOut: timeout.aborted }, 'found no ExternalIP in the Node; running without one')
   return address
 }
 

@@ -1,7 +1,10 @@
 import { readFile } from 'node:fs/promises'
+import { isIP } from 'node:net'
 import { join } from 'node:path'
+import { connect } from 'node:tls'
 import { readAtMost } from '../../base/core/bounded.ts'
 import { httpRequest } from '../../base/system/http-request.ts'
+import { firstToConnect } from './first-to-connect.ts'
 
 const requestTimeoutMs = 5_000
 /** Allows for a list of 250 large pods. */
@@ -44,10 +47,15 @@ export function createApiClient(
     const timeout = AbortSignal.timeout(requestTimeoutMs)
     const signal = AbortSignal.any([cancel, timeout])
     try {
-      const response = await httpRequest(
-        { host, port, path },
-        { method, headers, body, ca, signal, agent: false },
-      )
+      const response = await firstToConnect((onConnect, superseded) => {
+        const server = { host, port: Number(port), ca, servername: isIP(host) === 0 ? host : '' }
+        const createConnection = () => connect(server).once('connect', onConnect)
+        const options = { method, headers, body, createConnection }
+        return httpRequest(
+          { host, port, path },
+          { ...options, signal: AbortSignal.any([signal, superseded]) },
+        )
+      })
       const bytes = await readAtMost(response, maxResponseBytes)
       if (bytes === undefined) throw new Error(`the API server's response exceeds ${maxResponseBytes} bytes`)
       return { status: response.statusCode, text: bytes.toString() }

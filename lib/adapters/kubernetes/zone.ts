@@ -20,9 +20,9 @@ export async function readZone(options: ZoneOptions, cancel: AbortSignal): Promi
     return node.metadata.labels?.[label] ?? (isUninitialized(node) ? undefined : '')
   }
   const zone = await retry(attempt, options, signal)
-  if (zone === '') log.warn({ label }, 'the Node has no zone label; starting without a zone')
+  if (zone === '') log.warn({ label }, 'the Node has no zone label; running without a zone')
   else if (zone === undefined && timeout.aborted) {
-    log.warn({ label, timeoutMs }, 'timed out reading the zone from the Node; starting without a zone')
+    log.warn({ label, timeoutMs }, 'timed out reading the zone from the Node; running without a zone')
   }
   return zone ?? ''
 }

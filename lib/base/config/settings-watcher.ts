@@ -51,6 +51,8 @@ export interface SettingsWatcher extends Service, Subscribable<NodeSettings> {
   pending(): readonly string[]
   /** Reads the files now. Never throws: errors are logged and kept in `problem`. */
   reload(): Promise<void>
+  /** Like `reload`, after the environment has gained variables that the start did not wait for. This also applies `node.zone`. */
+  reloadVariables(): Promise<void>
 }
 
 /** Keys that a running node cannot change. */
@@ -61,15 +63,9 @@ const fixedKeys = keysByEffect('next start')
  * StarlingError REGISTRIES_INVALID.
  */
 export function createSettingsWatcher(options: SettingsWatcherOptions): SettingsWatcher {
-  const {
-    config: first,
-    configFile,
-    credentials,
-    sharingAllowed,
-    hosts = () => unknownHosts,
-    log,
-    metrics,
-  } = options
+  const { configFile, credentials, sharingAllowed, hosts = () => unknownHosts, log, metrics } = options
+  let first = options.config
+  let hasLateVariables = false
   const listeners = new Set<(settings: NodeSettings) => void>()
   let current = settingsOf(first, emptyRegistries(first.registries), hosts)
   let problem: string | undefined
@@ -94,7 +90,9 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
         return describeError(error)
       }
     })
-    return [...(await Promise.all(states)), `allowed ${sharingAllowed?.current()}`].join('\n')
+    return [...(await Promise.all(states)), `allowed ${sharingAllowed?.current()}`, hasLateVariables].join(
+      '\n',
+    )
   }
 
   /**
@@ -204,6 +202,12 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
     warnings: () => current.registries.warnings.map((warning) => warning.format()),
     pending: () => pending,
     reload: () => poll.now(),
+    async reloadVariables() {
+      const { zone } = (await readOwnConfig().catch(() => first)).node
+      first = { ...first, node: { ...first.node, zone } }
+      hasLateVariables = true
+      await poll.now()
+    },
   }
 }
 

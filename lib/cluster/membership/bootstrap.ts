@@ -77,27 +77,35 @@ export class Bootstrap {
     const attempts: Attempts = { tried: new Set(), pending: new Set(), responses: 0 }
     // Remembered peers come first, because they need no name server.
     if (this.#isAlone) await this.#askInTurn(this.#remembered(), attempts)
-    await this.#askInTurn(await this.#configured(), attempts)
+    const startedMs = performance.now()
+    const configured = await this.#configured()
+    const resolvingMs = performance.now() - startedMs
+    await this.#askInTurn(configured, attempts)
     await Promise.all(attempts.pending)
     if (this.#stopped) return
     const isAlone = !hasLivePeers()
     if (isAlone && attempts.responses === 0 && this.#attempt === 0)
       logger.info({ asked: [...attempts.tried] }, 'no other node found yet; retrying')
     this.#attempt = isAlone ? this.#attempt + 1 : 0
-    this.#later({ isAlone, hasReached: attempts.responses > 0 })
+    // On a new node, every source of addresses times out until kube-proxy runs. A further pause would only delay the join.
+    this.#later({ isAlone, hasReached: attempts.responses > 0 }, attempts.tried.size === 0 ? resolvingMs : 0)
   }
 
   /**
    * Schedules the next round. After a successful exchange, a quick retry happens only if no member record has arrived.
+   * @param waitedMs the part of the pause that has already passed
    */
-  #later({ isAlone, hasReached }: { isAlone: boolean; hasReached: boolean }): void {
+  #later({ isAlone, hasReached }: { isAlone: boolean; hasReached: boolean }, waitedMs = 0): void {
     const { rng, hasLivePeers } = this.#parts
     const waitMs =
       (isAlone ? backoffMs(this.#attempt - 1, aloneBackoff) : retryIntervalMs) * (0.5 + rng.next())
-    this.#timer = setTimeout(() => {
-      if (isAlone && hasReached && hasLivePeers()) this.#later({ isAlone: false, hasReached })
-      else this.start()
-    }, waitMs)
+    this.#timer = setTimeout(
+      () => {
+        if (isAlone && hasReached && hasLivePeers()) this.#later({ isAlone: false, hasReached })
+        else this.start()
+      },
+      Math.max(0, waitMs - waitedMs),
+    )
   }
 
   #remembered(): Endpoint[] {

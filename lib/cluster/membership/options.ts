@@ -11,7 +11,7 @@ export type OwnFacts = Omit<MemberRecord, 'sequence' | 'features' | 'registriesC
 
 /** The record fields that can change at run time. */
 export type ChangeableFacts = Partial<
-  Pick<OwnFacts, 'p2p' | 'registryPort' | 'certificateKeyHash' | 'privateHash'>
+  Pick<OwnFacts, 'p2p' | 'zone' | 'registryPort' | 'certificateKeyHash' | 'privateHash'>
 >
 
 export interface MembershipOptions {

@@ -48,7 +48,12 @@ function createEntry(name: string, spec: MetricSpec, registry: Registry): Metric
   }
   if (spec.type === 'gauge') {
     const gauge = new Gauge(base)
-    return { spec, series, record: (value, labels) => gauge.set(labels, value) }
+    const record: MetricEntry['record'] = (value, labels) => {
+      // A join in a query needs exactly one series, also after the node has learned its zone.
+      if (name === 'starling_node_info') gauge.reset()
+      gauge.set(labels, value)
+    }
+    return { spec, series, record }
   }
   const histogram = new Histogram({ ...base, buckets: [...(spec.buckets ?? [])] })
   return { spec, series, record: (value, labels) => histogram.observe(labels, value) }

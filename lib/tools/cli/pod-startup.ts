@@ -14,7 +14,8 @@ import type { ListPods } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { createSystemRng, systemClock } from '../../base/system/clock.ts'
 
-const nodeTimeoutMs = 20_000
+/** The start does not wait for the Node, so this only ends requests that can never succeed. */
+const nodeTimeoutMs = 3_600_000
 /** After this time a pod that cannot start exits, and tries again when the kubelet restarts it. */
 const failureTimeoutMs = 10_000
 
@@ -36,19 +37,27 @@ export class PodStartup {
   readonly #api: NodeApi = createNodeApi(process.env)
   readonly #send = createPodClient(process.env)
   readonly #rng = createSystemRng()
+  #isReadingNode = false
 
   /** @throws StarlingError USAGE outside a pod */
   constructor(options: PodOptions) {
     this.#options = options
   }
 
+  /** Whether `exportVariables` is still running. */
+  get isReadingNode(): boolean {
+    return this.#isReadingNode
+  }
+
   /** Sets `NODE_EXTERNAL_IP` and `NODE_ZONE` for the configuration file. A zone from the pod's label takes precedence. */
   async exportVariables(log: Logger, signal: AbortSignal): Promise<void> {
     const { zoneLabel: label, externalIp } = this.#options
     const options = { api: this.#api, rng: this.#rng, log, timeoutMs: nodeTimeoutMs }
+    this.#isReadingNode = true
     if (label !== undefined) process.env.NODE_ZONE ||= await readZone({ ...options, label }, signal)
     const address = externalIp === true ? await readExternalIp(options, signal) : ''
     if (address !== '') process.env.NODE_EXTERNAL_IP = address
+    this.#isReadingNode = false
   }
 
   /** Returns the peers that DNS cannot provide. Never throws. */

@@ -37,21 +37,22 @@ export async function runNode(
     start: async (signal) => {
       let pendingReason = (): string | undefined => 'Starling is still starting'
       void pod?.untaint(() => pendingReason(), log, signal)
-      const [{ startNode }] = await Promise.all([
-        import('../../node/node.ts'),
-        pod?.exportVariables(log, signal),
-      ])
+      // A new node reaches the API server only once kube-proxy runs, and its pods may pull before that.
+      const variables = pod?.exportVariables(log, signal)
+      const { startNode } = await import('../../node/node.ts')
+      const lateVariables = pod?.isReadingNode ? variables : undefined
       const current = pod === undefined ? config : await readConfig(configFile, role)
       const port = current.p2p.listen[0]?.port ?? 0
       const node = await startNode(current, log, {
         configFile,
         role,
         signal,
+        lateVariables,
         expectedNodes: pod?.expectedNodes(signal),
         listPods: pod?.listPods(signal),
         discoverPeers: pod && ((resolved) => pod.discoverPeers(resolved, port, log, signal)),
       })
-      pendingReason = () => node.joinPending()
+      pendingReason = () => (pod?.isReadingNode ? 'the Node is still being read' : node.joinPending())
       if (tunesMemory) {
         limitCompiledCode()
         setTimeout(growHeapSlowly, settledAfterMs).unref()

@@ -29,6 +29,8 @@ export async function startApiServer() {
     /** The pods of every Service. */
     endpoints: [] as { nodeName: string; addresses: string[] }[],
     secrets: [] as unknown[],
+    /** As before kube-proxy runs, no request is answered until this resolves. */
+    reachable: Promise.resolve(),
     [Symbol.dispose]: () => server.close().closeAllConnections(),
   }
 
@@ -54,6 +56,7 @@ export async function startApiServer() {
 
   const { serving, serverCaPem } = await makeTestCredentials()
   const server = createServer({ cert: serving.certPem, key: serving.keyPem }, async (request, response) => {
+    await api.reachable
     if (request.headers.authorization !== `Bearer ${token}`) return void response.writeHead(401).end()
     if (request.method === 'POST')
       return void response.writeHead(api.secrets.push(await json(request)) === 1 ? 201 : 409).end()

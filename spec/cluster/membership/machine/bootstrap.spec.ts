@@ -168,3 +168,19 @@ test('tries a remembered peer without waiting for the name server, and only once
   await settle()
   assert.deepEqual(world.asked, ['10.0.0.2:5001', '10.0.0.1:5001'])
 })
+
+test('does not pause after a round whose sources of addresses have timed out', async (t) => {
+  let [nowMs, rounds] = [0, 0]
+  t.mock.method(performance, 'now', () => nowMs)
+  const { bootstrap, settle, pass } = play(t, {
+    async bootstrap() {
+      rounds += 1
+      if (rounds <= 6) nowMs += 7_000
+      return []
+    },
+  })
+  bootstrap.start()
+  await settle()
+  for (let turn = 0; turn < 10; turn++) await pass(1)
+  assert.equal(rounds, 7, 'a round that fails immediately is followed by a pause')
+})
