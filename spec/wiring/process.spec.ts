@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
 import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
+import type { OutageReadiness } from '../../lib/base/core/outage-readiness.ts'
 import { opsGet, opsJson } from '../support/cluster/ops-client.ts'
 import { eventually } from '../support/eventually.ts'
 import { endBy, startOwned } from '../support/processes.ts'
@@ -55,7 +56,7 @@ changes(
     api.node.spec.taints = [taint]
     api.node.metadata.labels = { zone: 'east' }
     api.endpoints = [a, b, server].map(({ name, address }) => ({ nodeName: name, addresses: [address] }))
-    await b.write({ removeHostsAtStop: true, 'prefetch.enabled': true })
+    await b.write({ removeHostsAtStop: true, 'prefetch.enabled': true, 'boot.port': ports.other })
     const options = [
       `--startup-taint=${taint.key}`,
       '--startup-taint-timeout=1h',
@@ -87,6 +88,11 @@ changes(
     assert.deepEqual([await zonesInMetrics(), codes.includes('RESTART_REQUIRED')], [['east'], false])
     await becomes(() => a.view.peers().find(({ name }) => name === 'b')?.zone, 'east')
     await becomes(async () => [b.hasPinned(image), await b.usesMirror()], [true, true])
+    const bootObstacles = async () =>
+      (await ask<OutageReadiness>('outage')).bootEntry?.notReady.map(({ reason }) => reason)
+    await becomes(bootObstacles, ['one-holder'])
+    await a.pull(image)
+    await becomes(bootObstacles, [])
     await b.write({ removeHostsAtStop: true }, '# revision: 0123abcd\n')
     await becomes(
       async () => (await ask<ClusterHealthView>('cluster')).nodes.find(({ self }) => self)?.configRevision,

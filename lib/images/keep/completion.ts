@@ -1,12 +1,19 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import type { CatalogMark } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
+import { StarlingError } from '../../base/core/errors.ts'
 import { type KeptImage, keptName } from '../../base/core/kept-image.ts'
-import { unavailable } from '../copies/download.ts'
 import { claimMark, type KeepCluster, repairClaim } from './plan/cluster.ts'
 
 /** Lets a concurrent claim reach this node. */
 const settleMs = 3000
+
+/** Another node is downloading the missing layers of an image, so a later attempt gets them from that node. */
+export class ClaimedError extends StarlingError {
+  constructor(image: KeptImage) {
+    super('NOT_FOUND', `another node is downloading the missing layers of ${keptName(image)}`)
+  }
+}
 
 export interface ClaimOptions {
   readonly cluster: () => Pick<KeepCluster, 'self' | 'marked'> | undefined
@@ -17,7 +24,7 @@ export interface ClaimOptions {
 /**
  * Every node that runs an incomplete image wants its missing layers, and other images may lack the same ones. This elects one node
  * to download them from the registry. A node has one claim at a time, which lasts until it is disposed.
- * @throws StarlingError NOT_FOUND if another node or a repair has claimed one of the blobs
+ * @throws ClaimedError if another node or a repair has claimed one of the blobs
  */
 export async function claimBlobs(
   image: KeptImage,
@@ -33,7 +40,7 @@ export async function claimBlobs(
       view === undefined ||
       claims.some(({ node, value }) => value === repairClaim || precedes(node.peerId, view.self.peerId))
     )
-      throw unavailable(keptName(image), 'another node is downloading its missing layers')
+      throw new ClaimedError(image)
   }
   yieldTo((rival, own) => rival !== own)
   using claim = new DisposableStack()

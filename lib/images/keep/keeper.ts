@@ -11,6 +11,7 @@ import {
 } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { ClaimedError } from './completion.ts'
 import type { KeeperOptions } from './keeper-options.ts'
 import type { KeepResponse } from './plan/placement.ts'
 import { budgetsOf, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
@@ -216,9 +217,15 @@ export class Keeper {
         if (local.copy(name) !== undefined) this.#refusals.saved(name)
         if (isNew) log.info({ image: name, reason: copy.reason, downloadBytes }, 'kept a copy of an image')
       } catch (error) {
-        const { aborted } = controller.signal
-        this.#refusals.failed(name, aborted ? 'full' : 'failed', !isNew)
-        if (!aborted) log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
+        // A failure would be reported as layers that no node has, with the advice to repair the image.
+        const response = controller.signal.aborted
+          ? 'full'
+          : error instanceof ClaimedError
+            ? 'busy'
+            : 'failed'
+        this.#refusals.failed(name, response, !isNew)
+        if (response === 'failed')
+          log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
       }
       this.#jobs.delete(name)
       this.#planner.onChange()

@@ -15,7 +15,7 @@ import { imageViews, peerViews, whereView } from './node-view.ts'
 import { outageCounter } from './outage-count.ts'
 import { outageMetrics } from './outage-metrics.ts'
 import { withOutageOutlook } from './outage-outlook.ts'
-import { withStartupImages } from './startup-outlook.ts'
+import { bootReadiness, withStartupImages } from './startup-outlook.ts'
 import { setStateMetrics } from './state-metrics.ts'
 import type { StatusSources } from './status-sources.ts'
 
@@ -47,14 +47,17 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     const from = shared()
     return from === undefined ? [] : imageViews(from)
   }
+  const config = () => settings.current().config
   const outlook = withStartupImages(
     withOutageOutlook({ images, listImages: lists.listImages }, sources),
     sources.startupImages,
+    config,
   )
   const outage = outageCounter({
     listImages: outlook.listImages,
     unlisted: () => sources.activity.cluster.unlisted(),
     startupImages: sources.startupImages,
+    bootReadiness: (items) => bootReadiness(items, sources.startupImages(), config()),
     clock,
   })
   const setOutageMetrics = outageMetrics(outage, sources, sources.metrics)

@@ -1,4 +1,4 @@
-import type { NodeView } from '../../base/core/ops-view.ts'
+import type { ImageView, NodeView } from '../../base/core/ops-view.ts'
 import { type OutageReadiness, outageReadiness } from '../../base/core/outage-readiness.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { ClusterLoad } from '../../mirror/activity/cluster-load.ts'
@@ -9,6 +9,7 @@ const validMsPerImage = 3
 
 export interface OutageCountSources extends Pick<NodeView, 'listImages'>, Pick<ClusterLoad, 'unlisted'> {
   readonly startupImages: () => readonly string[]
+  readonly bootReadiness?: (images: readonly ImageView[]) => OutageReadiness['bootEntry']
   readonly clock: Clock
 }
 
@@ -24,7 +25,12 @@ export function outageCounter(sources: OutageCountSources): () => Promise<Outage
       sources.unlisted(),
     ])
     const counts = outageReadiness(items, unlisted, sources.startupImages())
-    const result = unreportedNodes > 0 ? { ...counts, unreportedNodes } : counts
+    const bootEntry = sources.bootReadiness?.(items)
+    const result = {
+      ...counts,
+      ...(bootEntry && { bootEntry }),
+      ...(unreportedNodes > 0 && { unreportedNodes }),
+    }
     if (isLongList(total)) cached = { result, untilMs: clock.monotonicMs() + total * validMsPerImage }
     return result
   }

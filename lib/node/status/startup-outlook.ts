@@ -1,27 +1,54 @@
+// Whether a new node gets the images that it needs before Starling runs there.
+
 import { advice } from '../../base/core/advice.ts'
+import { isShareable } from '../../base/core/cluster.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView, NodeView } from '../../base/core/ops-view.ts'
+import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 
 type ImageViews = Pick<NodeView, 'images' | 'listImages'>
+type Outlook = NonNullable<ImageView['withoutRegistry']>
+type Settings = Pick<NodeConfig, 'boot' | 'keepUsed'>
+type BootReadiness = NonNullable<OutageReadiness['bootEntry']>
 
-function startupAdvice() {
-  const remedy = `preload the archive of ${advice.plugin('export --output starling.tar')}`
-  return { remedy, detail: `a new node needs it before Starling runs there; ${remedy}` }
+/** With two holders, the loss of one node does not prevent its replacement. */
+const wantedHolders = 2
+
+const archiveRemedy = () => `preload the archive of ${advice.plugin('export --output starling.tar')}`
+
+/** Kept copies download the missing layers of a public image by themselves. */
+const copiesRemedy = ({ keepUsed }: Settings) =>
+  keepUsed === undefined
+    ? advice.set({ 'keepUsed.enabled': true })
+    : `nodes copy it while the registry is up; if this persists, ${archiveRemedy()}`
+
+/** A name with a digest has no row of its own if the image also has a tag. */
+const hasName = ({ reference, registry, repository, digest }: ImageView, name: string) =>
+  name === reference || name === `${registry}/${repository}@${digest}`
+
+/** Undefined if a boot entry serves the image in an outage. */
+function remedyFor({ pullable, reason, remedy }: Outlook, settings: Settings): string | undefined {
+  if (settings.boot === undefined) return archiveRemedy()
+  // The serving node cannot see the pods of a new node, so their namespaces open no image there.
+  if (reason === 'namespaces' || reason === 'private')
+    return `add it to ${advice.key('public.repositories')}, or ${archiveRemedy()}`
+  if (reason === 'incomplete') return copiesRemedy(settings)
+  return pullable ? undefined : (remedy ?? archiveRemedy())
 }
 
-/** Withdraws the promise of an outage outlook for the images that a node needs to start Starling. */
-export function withStartupImages(views: ImageViews, startupNames: () => readonly string[]): ImageViews {
+/** Corrects the outage outlook of the images that a node needs to start Starling. Only a boot entry can serve them. */
+export function withStartupImages(
+  views: ImageViews,
+  startupNames: () => readonly string[],
+  settings: () => Settings,
+): ImageViews {
   function corrected(image: ImageView): ImageView {
-    const { reference, registry, repository, digest, withoutRegistry } = image
-    if (withoutRegistry === undefined) return image
-    // A name with a digest has no row of its own if the image also has a tag.
-    const isNeeded = startupNames().some(
-      (name) => name === reference || name === `${registry}/${repository}@${digest}`,
-    )
-    if (!isNeeded) return image
-    return {
-      ...image,
-      withoutRegistry: { ...withoutRegistry, pullable: false, neededAtStartup: true, ...startupAdvice() },
-    }
+    const { withoutRegistry } = image
+    if (withoutRegistry === undefined || !startupNames().some((name) => hasName(image, name))) return image
+    const remedy = remedyFor(withoutRegistry, settings())
+    const detail = `a new node needs it before Starling runs there; ${remedy ?? 'its boot entry serves it'}`
+    const obstacle = remedy === undefined ? {} : { pullable: false, remedy }
+    return { ...image, withoutRegistry: { ...withoutRegistry, neededAtStartup: true, detail, ...obstacle } }
   }
 
   return {
@@ -31,4 +58,29 @@ export function withStartupImages(views: ImageViews, startupNames: () => readonl
       return { total, items: items.map(corrected) }
     },
   }
+}
+
+/**
+ * Lists the images whose absence would stop a node with a boot entry in an outage.
+ * @param images with the corrections of `withStartupImages`
+ * @returns undefined without a boot entry, and while the names are unknown
+ */
+export function bootReadiness(
+  images: readonly ImageView[],
+  startupNames: readonly string[],
+  settings: Settings,
+): BootReadiness | undefined {
+  if (settings.boot === undefined || startupNames.length === 0) return undefined
+  // An image from `localhost`, such as the sandbox image of EKS, is part of the machine image.
+  const pulled = startupNames.filter((name) => isShareable(name.replace(/\/.*/, '')))
+  const notReady = pulled.flatMap((reference) => {
+    const builds = images.filter((image) => hasName(image, reference))
+    const served = builds.filter(({ withoutRegistry }) => withoutRegistry?.pullable)
+    if (served.some(({ wholeCount }) => (wholeCount ?? 0) >= wantedHolders)) return []
+    if (served.length > 0) return { reference, reason: 'one-holder', fix: copiesRemedy(settings) }
+    if (builds.length === 0) return { reference, reason: 'not-shared', fix: archiveRemedy() }
+    const { reason = 'unknown', remedy = 'it has not been examined yet' } = builds[0]?.withoutRegistry ?? {}
+    return { reference, reason: reason === 'namespaces' ? 'private' : reason, fix: remedy }
+  })
+  return { notReady }
 }

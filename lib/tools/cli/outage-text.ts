@@ -5,7 +5,7 @@ import { formatTable } from './output.ts'
 /** The lines of `status`. */
 export function outageLines(outage: OutageReadiness | undefined): string[] {
   if (outage === undefined) return []
-  const { inUse, ready, unknown, neededAtStartup, notReady, unreportedNodes = 0 } = outage
+  const { inUse, ready, unknown, notReady, unreportedNodes = 0 } = outage
   const [fix, ...others] = new Set(notReady.map((one) => one.fix))
   return [
     inUse > 0 && `${ready} of ${inUse} images in use can start on another node without their registry`,
@@ -14,9 +14,22 @@ export function outageLines(outage: OutageReadiness | undefined): string[] {
     unknown > 0 && `${unknown} not examined yet`,
     unreportedNodes > 0 &&
       `the count may lack the unshared images of ${unreportedNodes} older or unresponsive nodes`,
-    neededAtStartup > 0 &&
-      `a new node also needs the archive of ${advice.plugin('export --output starling.tar')}`,
+    ...newNodeLines(outage),
   ].filter((line) => line !== false)
+}
+
+function newNodeLines({ neededAtStartup, bootEntry }: OutageReadiness): string[] {
+  if (bootEntry === undefined)
+    return neededAtStartup > 0
+      ? [`a new node also needs the archive of ${advice.plugin('export --output starling.tar')}`]
+      : []
+  if (bootEntry.notReady.length === 0)
+    return ["a new node with the boot entry gets Starling's own images from peers"]
+  return bootEntry.notReady.map(({ reference, reason, fix }) =>
+    reason === 'one-holder'
+      ? `a new node needs ${reference}, which only one node has: ${fix}`
+      : `a new node needs ${reference}, which peers cannot serve (${reason}): ${fix}`,
+  )
 }
 
 /** The table that follows the list of images. Empty if every image in use is ready. */

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { ClaimedError } from '../../../lib/images/keep/completion.ts'
 import { LocalImages } from '../../../lib/images/keep/plan/local-images.ts'
 import { keepProblems, keepView } from '../../../lib/images/keep/status.ts'
+import { keptCopy } from '../../support/fixtures.ts'
 import { dayMs, minuteMs, type SimulatedCluster } from './histories/simulated-cluster.ts'
 import type { SimulatedNode } from './histories/simulated-node.ts'
 import { start } from './histories/start.ts'
@@ -87,6 +89,20 @@ describe('the placement of kept copies', () => {
       await cluster.pass(minuteMs)
       assert.deepEqual([copiesOf(image), shortages(cluster)], [[2], []])
     })
+
+  it("reports no shortage while a copy waits for another node's download of its layers", async () => {
+    const { cluster, first, copiesOf } = start(2)
+    const image = cluster.build('app:1')
+    const claimed = Promise.reject(new ClaimedError(keptCopy({})))
+    await assert.rejects(claimed)
+    cluster.write = claimed
+    first.run(image)
+    await cluster.pass(minuteMs)
+    assert.deepEqual([copiesOf(image), shortages(cluster)], [[0], []])
+    cluster.write = undefined
+    await cluster.pass(minuteMs)
+    assert.deepEqual(copiesOf(image), [2])
+  })
 
   it('copies nothing for a restart of 30 s, replaces a lost copy within a minute, and releases the surplus', async () => {
     const { cluster, first, job, copiesOf } = start(4)

@@ -77,7 +77,7 @@ export const image = object(
     withoutRegistry: optional(
       object({
         pullable: flag,
-        /** A new node needs the image before Starling runs there. It is then not `pullable`, and `reason` applies only to running nodes. */
+        /** A new node needs the image before Starling runs there. It is then `pullable` only through a boot entry, and `reason` applies to running nodes. */
         neededAtStartup: optional(flag),
         reason: choice(
           'unrestricted',

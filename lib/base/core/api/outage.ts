@@ -1,5 +1,7 @@
 import { list, number, object, optional, text } from './shape.ts'
 
+const notReady = list(object({ reference: text, reason: text, fix: text }))
+
 export const outageReadiness = object(
   {
     /** Excludes those that are `neededAtStartup`. */
@@ -7,9 +9,11 @@ export const outageReadiness = object(
     ready: number,
     /** Their manifests have not arrived yet. */
     unknown: number,
-    /** A new node gets these from the archive of `kubectl starling export`. */
+    /** A new node gets these through its boot entry, or from the archive of `kubectl starling export`. */
     neededAtStartup: number,
-    notReady: list(object({ reference: text, reason: text, fix: text })),
+    notReady,
+    /** Present with a boot entry. Its list has the images that are `neededAtStartup`, unless two nodes could serve them. */
+    bootEntry: optional(object({ notReady })),
     /** The nodes that have not listed the images that only they know to be in use. Absent if there is none. */
     unreportedNodes: optional(number),
   },

@@ -16,7 +16,7 @@ import type { KeepTerms } from './policy.ts'
 
 /**
  * - `accepted`: the node has the copy, or is getting it.
- * - `busy`: its queue is full, or it is moving other copies away.
+ * - `busy`: its queue is full, it is moving other copies away, or it waits for another node's download of the missing layers.
  * - `crowded`: the copy fits only in place of others.
  * - `declined`: its settings do not cover the image, or an operator has just removed it there.
  */

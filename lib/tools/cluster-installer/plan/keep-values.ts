@@ -5,10 +5,15 @@ import { type ChartValues, mergeValues } from './values.ts'
 /** A new release keeps the images that have run. */
 export const initialKeepValues = { keepUsed: { enabled: true } } as const
 
+const settingOf = (values: ChartValues) =>
+  mergeValues(...[values.keepUsed, values.config?.keepUsed].filter(isObject))
+
+export const keepsUsedImages = (values: ChartValues): boolean => settingOf(values).enabled === true
+
 /** Describes `keepUsed` and its disk cost in the plan. If it is off, as after an upgrade, this offers it. */
 export function keptText(values: ChartValues): string {
-  const setting = mergeValues(...[values.keepUsed, values.config?.keepUsed].filter(isObject))
-  if (setting.enabled === true)
+  const setting = settingOf(values)
+  if (keepsUsedImages(values))
     return `${keepUsedText(setting)}${setting.crossZones === true ? ', in different zones' : ''}`
   return `none; to keep ${keepUsedText(setting)}, add --set keepUsed.enabled=true`
 }

@@ -7,7 +7,8 @@ import { outageReadiness } from '../../../base/core/outage-readiness.ts'
 import { formatReference, parseReference, type Reference } from '../../../base/core/reference.ts'
 import { bytesOf, type MissingLayer, type RepairFailure } from '../../../base/core/repair.ts'
 import { formatSize } from '../../../base/core/units.ts'
-import type { PodObject } from '../plan/objects.ts'
+import { keepsUsedImages } from '../plan/keep-values.ts'
+import { nameLabel, type PodObject } from '../plan/objects.ts'
 import { type ChartValues, usesPlainListener } from '../plan/values.ts'
 import type { InstallerSession } from '../session.ts'
 import type { ClusterTools } from '../tools.ts'
@@ -153,7 +154,10 @@ export async function reportMissingLayers(session: InstallerSession, values: Cha
   const survey = await Promise.all([findAgents(tools), listPodImages(tools)])
     .then(([agents, images]) => surveyCluster(session, agents, images))
     .catch(() => undefined)
-  const count = survey?.incomplete.length ?? 0
+  // Starling's own image is pulled before Starling can retain its layers. Kept copies restore them, or `status` reports why not.
+  const isRestored = ({ users }: PodImage) =>
+    keepsUsedImages(values) && users.some(({ pod }) => pod.metadata.labels?.[nameLabel] === 'starling')
+  const count = survey?.incomplete.filter((image) => !isRestored(image)).length ?? 0
   if (count > 0) {
     const images = count === 1 ? '1 image in use lacks' : `${count} images in use lack`
     const fix = usesPlainListener(values)

@@ -15,13 +15,15 @@ const agent = {
 }
 const admitted = { requests: { cpu: '1' }, limits: { cpu: '2' } }
 const resources = { ...admitted, limits: { ...admitted.limits, 'example.com/gpu': '1' } }
-const workloads = ['bank', 'shop'].map((namespace) => ({
-  metadata: { name: 'web', namespace },
+const podIn = (namespace: string) => ({
+  metadata: { name: 'web', namespace, labels: { 'app.kubernetes.io/name': namespace } },
   spec: { nodeName: 'a', containers: [{ name: 'app', image: `${namespace}/web:1`, resources }] },
   status: { containerStatuses: [{ name: 'app', imageID: fakeDigest(namespace) }] },
-}))
+})
 
 interface Script {
+  /** Each has one pod, whose name label is the same. */
+  readonly namespaces?: readonly string[]
   /** Admission refuses the pods of this namespace. */
   readonly refused?: string
   /** Admission accepts only the workloads' CPU amounts. */
@@ -31,7 +33,11 @@ interface Script {
 }
 
 /** A cluster whose two images each lack a layer, which arrives once its pod exists. */
-function start(t: TestContext, { refused, hasLimitRange, interruptedAt }: Script = {}) {
+function start(
+  t: TestContext,
+  { refused, hasLimitRange, interruptedAt, namespaces = ['bank', 'shop'] }: Script = {},
+) {
+  const workloads = namespaces.map(podIn)
   const controller = new AbortController()
   const [pods, repairs, lines] = [new Set<string>(), new Set<string>(), [] as string[]]
 
@@ -109,6 +115,14 @@ it("the installer's last lines count the incomplete images, and end with the com
   await reportMissingLayers(session, {})
   assert.match(lines.join('\n'), /^2 images .*\n +kubectl starling repair$/)
   assert.deepEqual(remains(), [])
+})
+
+it("the installer demands no repair of Starling's own image if kept copies restore it", async (t) => {
+  const { session, lines } = start(t, { namespaces: ['starling'] })
+  await reportMissingLayers(session, { keepUsed: { enabled: true } })
+  assert.equal(lines.length, 0)
+  await reportMissingLayers(session, { keepUsed: { enabled: false } })
+  assert.match(lines.join('\n'), /^1 image /)
 })
 
 it("the installer's last lines exclude private images only if containerd uses the plain listener", async (t) => {
