@@ -1,11 +1,15 @@
 // The files of a boot entry in `certs.d`. See boot-hosts.ts.
 
+import { join } from 'node:path'
 import { isShareable } from '../../base/core/cluster.ts'
 import { isRegistryHost } from '../../base/core/reference.ts'
-import { isBootHost } from './boot-hosts.ts'
+import { bootKeyName, isBootHost, isBootOnly } from './boot-hosts.ts'
 import { addressOf, hasSettings } from './host-entry.ts'
+import { diskError, nodeHostsDisk } from './hosts-disk.ts'
 import { readHosts } from './hosts-folder.ts'
-import { hostOfFolder, originalHosts } from './hosts-lookup.ts'
+import { hostOfFolder, hostsFolder, originalHosts } from './hosts-lookup.ts'
+import { removeAtomically, writeAtomically } from './hosts-scratch.ts'
+import { fileName } from './hosts-toml.ts'
 
 /** Talos lists its image cache before the mirrors of its configuration (siderolabs/talos, `RegistrydListenAddress`). */
 const talosCacheUrl = 'http://127.0.0.1:3172'
@@ -31,4 +35,30 @@ export async function registriesBesideBootEntry(certsDirs: readonly string[]): P
       return !isCacheOnly || server.url !== undefined || hasSettings(server)
     })
     .map(({ name }) => name)
+}
+
+/** Has the effect of no file, in every version of containerd. */
+const emptyHosts = 'server = ""\n[host]\n'
+
+/**
+ * Deletes the `_default` that the boot script has created, because its address may drop packets once Starling is gone. A directory with
+ * further settings stays.
+ * @returns whether the directory was the script's
+ * @throws StarlingError CONFIG_INVALID, DISK_FULL
+ */
+export async function removeBootEntry(certsDir: string, dryRun: boolean): Promise<boolean> {
+  const state = (await readHosts(certsDir)).find(({ folder }) => folder === hostsFolder('*'))
+  if (state === undefined || state.link !== undefined || state.files?.join() !== bootKeyName) return false
+  if (!isBootOnly(state) && state.original?.text !== emptyHosts) return false
+  if (dryRun) return true
+  const dir = join(certsDir, state.folder)
+  try {
+    // Containerd reads the key just after hosts.toml, and fails the pull if it is missing.
+    await writeAtomically(join(dir, fileName), { text: emptyHosts, mode: 0o644 }, nodeHostsDisk)
+    await nodeHostsDisk.settle()
+    await removeAtomically(dir, nodeHostsDisk)
+  } catch (error) {
+    throw diskError(error, dir)
+  }
+  return true
 }

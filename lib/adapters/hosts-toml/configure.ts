@@ -5,6 +5,7 @@ import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { resolveTagsOf } from '../../base/config/tag-policy.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
+import { hasBootHost, withoutBootHosts } from './boot-hosts.ts'
 import { registryUrl } from './configured-hosts.ts'
 import { withFreshTags } from './fresh-tags.ts'
 import { hasSettings, type RegistryHosts, usesReferrers, withoutReferrers } from './host-entry.ts'
@@ -168,9 +169,11 @@ async function completeHosts(
   const { hosts, bad } = await withoutBadFiles(usable, dirOf, isVisible)
   const needed = separateLinked(hosts.filter(isNeeded), current, registries, previous)
   const untouched = await withoutBadFiles(unmanagedHosts(current, needed), dirOf, isVisible)
-  const aliases = needsAliases ? portAliases([...needed, ...untouched.hosts]) : []
+  const aliases = needsAliases ? portAliases([...needed, ...untouched.hosts.map(withoutBootHosts)]) : []
+  // A boot entry is also turned off in a directory that does not get the mirror.
+  const bootOff = options.withoutMirror ? [] : untouched.hosts.filter(hasBootHost).map(withoutBootHosts)
   return {
-    files: withSecondEntries([...needed, ...aliases], current, options, mirror),
+    files: withSecondEntries([...needed, ...aliases, ...bootOff], current, options, mirror),
     previous,
     asksMirror: desired.some(({ hosts, server }) =>
       [...hosts, server].some((host) => mirror !== undefined && host?.ca?.includes(mirror.ca) === true),

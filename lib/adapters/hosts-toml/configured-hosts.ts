@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { mirrorUrl } from '../../base/config/mirror-url.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { formatEndpoint } from '../../base/core/peer.ts'
+import { isBootHost } from './boot-hosts.ts'
 import { isEmbeddedMirror } from './embedded-mirror.ts'
 import { addressOf, type HostEntry } from './host-entry.ts'
 import { foldersOf } from './hosts-lookup.ts'
@@ -47,12 +48,12 @@ export async function readHostsTomlIn(
 
 /**
  * The hosts outside the cluster that take part in a pull. The embedded mirror is not one: it serves any image that a node holds, so
- * its responses prove nothing about access, outages or rates.
+ * its responses prove nothing about access, outages or rates. The same holds for a boot entry.
  */
 export function upstreamEntries(config: NodeConfig, { hosts, server }: ConfiguredHosts): HostEntry[] {
   const isOwn = ownMirror(config)
   return [...hosts, server]
-    .filter((host) => !isOwn(host) && !isEmbeddedMirror(host))
+    .filter((host) => !isOwn(host) && !isEmbeddedMirror(host) && !isBootHost(host))
     .filter(({ capabilities }) => capabilities?.some((name) => name === 'pull' || name === 'resolve') ?? true)
 }
 

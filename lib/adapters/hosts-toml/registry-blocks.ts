@@ -5,6 +5,7 @@
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
+import { isBootHost, isBootOnly } from './boot-hosts.ts'
 import { isEmbeddedMirror } from './embedded-mirror.ts'
 import { addressOf, type RegistryHosts } from './host-entry.ts'
 import { byFolder, effectiveHosts, type FoundFolder, hostOfFolder, previousHosts } from './hosts-lookup.ts'
@@ -16,7 +17,7 @@ export interface RegistryFile {
   /** A host, or `*`. */
   readonly name: string
   readonly hasEmbeddedMirror: boolean
-  /** It lists a host other than the embedded mirror. */
+  /** It lists a host other than the embedded mirror and a boot entry. */
   readonly hasEndpoint: boolean
   /** Its default endpoint is disabled. */
   readonly isBlocked: boolean
@@ -30,7 +31,7 @@ export function registryFileOf(
   return {
     name,
     hasEmbeddedMirror: all.some(isEmbeddedMirror),
-    hasEndpoint: !all.every(isEmbeddedMirror),
+    hasEndpoint: !all.every((host) => isEmbeddedMirror(host) || isBootHost(host)),
     isBlocked: isFallbackDisabled === true,
   }
 }
@@ -39,7 +40,7 @@ export function registryFileOf(
 export function registryFilesOf(dirs: readonly FoundFolder[]): RegistryFile[] {
   const found = byFolder(dirs)
   return dirs
-    .filter((dir) => dir.hosts !== 'unusable' && !dir.isCreated)
+    .filter((dir) => dir.hosts !== 'unusable' && !dir.isCreated && !isBootOnly(dir))
     .map(({ folder }) => hostOfFolder(folder))
     .map((name) => registryFileOf(name, previousHosts(name, found)))
 }

@@ -1,6 +1,7 @@
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { hasOutageException, resolveConfig } from '../../base/core/resolved-config.ts'
+import { isBootOnly, withoutBootHosts } from './boot-hosts.ts'
 import { registryUrl } from './configured-hosts.ts'
 import { dockerPaths, insecureHosts, isReadByDocker, readDockerSettings } from './docker-daemon.ts'
 import {
@@ -64,10 +65,11 @@ export async function wantedHosts(
         throw error
       })
     : undefined
-  const found = byFolder(current)
+  const settingsIn = (dirs: readonly FoundFolder[]) => byFolder(dirs.filter((dir) => !isBootOnly(dir)))
+  const found = settingsIn(current)
   const further = {
     dir: dockerDir,
-    found: byFolder(isLinked ? [] : await readHosts(dockerDir).catch(() => [])),
+    found: settingsIn(isLinked ? [] : await readHosts(dockerDir).catch(() => [])),
   }
   const places = { elsewhere: hostsInDockerDir(found, further), apart: hostsWithOwnDir(current) }
   const dependsOnVersion = [...current, ...further.found.values()].some(
@@ -137,19 +139,20 @@ function mergedHosts(
   previous: (host: string) => PreviousHosts,
 ): RegistryHosts[] {
   const alone = {
-    mirror: undefined,
     ...blockSettingsOf(config),
     previous,
     ...places,
     isPrivate: (registry: string) => isEntirelyPrivate(config, registry),
   }
-  if (mirror === undefined) return desiredHosts(registries, alone)
-  const all = desiredHosts(registries, { ...alone, mirror })
+  const filesWith = (own?: MirrorAccess) =>
+    desiredHosts(registries, { ...alone, mirror: own }).map(withoutBootHosts)
+  if (mirror === undefined) return filesWith()
+  const all = filesWith(mirror)
   if (!withoutMirror) return all
   // A registry that only the mirror may serve keeps its entry: its pulls have to fail while the mirror is down.
   const only = all.filter(({ hosts, server }) => hosts.length === 0 && server?.url === mirror.url)
   const kept = new Set(only.map(({ registry }) => registry))
-  const files = [...only, ...desiredHosts(registries, alone).filter(({ registry }) => !kept.has(registry))]
+  const files = [...only, ...filesWith().filter(({ registry }) => !kept.has(registry))]
   if (!kept.has('*')) return files
   // That `_default` would also block an exempt registry that lost its directory.
   const losesDirectory = ({ folder }: RegistryHosts) =>

@@ -118,7 +118,7 @@ export function removalText(
   return formatFacts([
     [
       'plan',
-      `remove Starling ${release.version} from the namespace ${namespace}, delete its kept copies, and restore hosts.toml`,
+      `remove Starling ${release.version} from the namespace ${namespace}, delete its kept copies and any boot keys, and restore hosts.toml`,
     ],
     [
       'keeps',

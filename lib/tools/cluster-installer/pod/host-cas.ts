@@ -1,5 +1,6 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
+import { isBootHost } from '../../../adapters/hosts-toml/boot-hosts.ts'
 import { isEmbeddedMirror } from '../../../adapters/hosts-toml/embedded-mirror.ts'
 import type { PreviousHosts } from '../../../adapters/hosts-toml/hosts-lookup.ts'
 import { describeError } from '../../../base/core/errors.ts'
@@ -12,7 +13,7 @@ export function caFilesOf(registries: ReadonlyMap<string, PreviousHosts>, certsD
     .values()
     .flatMap(({ hosts, server, folder }) =>
       [...hosts, server]
-        .flatMap((host) => (isEmbeddedMirror(host) ? [] : (host.ca ?? [])))
+        .flatMap((host) => (isEmbeddedMirror(host) || isBootHost(host) ? [] : (host.ca ?? [])))
         .map((file) => resolve(certsDir, folder, file)),
     )
   return [...new Set(files)]

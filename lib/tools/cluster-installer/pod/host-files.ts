@@ -1,5 +1,6 @@
 import { readlinkSync } from 'node:fs'
 import { join } from 'node:path'
+import { isBootOnly } from '../../../adapters/hosts-toml/boot-hosts.ts'
 import { readHosts } from '../../../adapters/hosts-toml/hosts-folder.ts'
 import { hostOfFolder, type PreviousHosts, previousHosts } from '../../../adapters/hosts-toml/hosts-lookup.ts'
 import { isK3sCertsDir } from '../../../adapters/hosts-toml/k3s-rules.ts'
@@ -40,7 +41,7 @@ export async function readHostRegistries(
   certsDir: string,
 ): Promise<Map<string, PreviousHosts>> {
   const dirs = (await readHosts(onHost(root, certsDir))).filter(
-    (dir) => dir.hosts !== 'unusable' && !dir.isCreated,
+    (dir) => dir.hosts !== 'unusable' && !dir.isCreated && !isBootOnly(dir),
   )
   const found = new Map(dirs.map((dir) => [dir.folder, { ...dir, isK3s: isK3sCertsDir(certsDir) }]))
   return new Map(
