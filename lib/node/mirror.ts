@@ -90,6 +90,11 @@ export class Mirror {
     return this.#registry?.addresses() ?? []
   }
 
+  /** The problems of the listener for new nodes. */
+  bootProblems(): Problem[] {
+    return this.#registry?.bootProblems() ?? []
+  }
+
   /** Why sharing is configured but not running, if that is the case. */
   problem(): Problem | undefined {
     return this.#problem

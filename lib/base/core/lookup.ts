@@ -1,3 +1,4 @@
+import type { BootKeyKind } from './boot-entry.ts'
 import type { Digest } from './digest.ts'
 import type { LeaveReason } from './leave-reason.ts'
 import type { PeerId } from './peer-id.ts'
@@ -66,6 +67,8 @@ export interface LookupQuery {
   readonly head?: boolean
   /** The client presented no certificate. */
   readonly anonymous?: boolean
+  /** A new node pulls through its boot entry, with this kind of key. With a `public` one, `anonymous` is set too. */
+  readonly boot?: BootKeyKind
   /** The pulling node has found the blob among the ordinary layers of its pull's manifest. See lib/mirror/access/rules/blob-access.ts. */
   readonly isListedLayer?: boolean
   /** A peer requests the data of this node's prefetch. */
@@ -480,6 +483,11 @@ export interface RegistryControl {
   sendHeadersEarly(request: WaitingRequest): Promise<number | undefined>
   /** Whether this machine has just lost its network link, so that a new connection to the registry would fail. */
   isOffline(registry: string): Promise<boolean>
+  /**
+   * The rate in bytes per second that a new node can expect from the registry. It is infinite if it is unknown, and 0 if the new node must
+   * stay with this one, as in an outage. May probe the registry.
+   */
+  rateForNewNode(blob: BlobName): Promise<number>
   /** An attempt begins; exactly one `transferred` of the same peer follows. */
   transferStarted(peerId: PeerId): void
   transferred(report: TransferReport): void
@@ -493,12 +501,6 @@ export interface RegistryControl {
   /** A local blob passed a repeated verification. */
   verified(digest: Digest): void
 }
-
-/** The calls that a transfer from peers makes to the control plane. */
-export type TransferControl = Pick<
-  RegistryControl,
-  'transferStarted' | 'progressed' | 'isLastSource' | 'transferred'
->
 
 /**
  * The source of a pull on this node: `here`, `peers`, or otherwise the registry. `unknown-yet` means that the catalog

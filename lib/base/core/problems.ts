@@ -61,6 +61,13 @@ export const problemCatalog = {
       `Free the port, or change ${either({ pod: key('ports'), host: `p2p.listen or ${key('registry.listen')}` })}`,
   ),
   PORT_NOT_LISTENING: warning(restart),
+  BOOT_ENTRY_UNAVAILABLE: warning(
+    () =>
+      `Free the port, or ${either({ pod: `run ${plugin('boot-config')}`, host: 'correct the files in boot.dir' })}; the node retries automatically`,
+  ),
+  BOOT_KEY_REJECTED: warning(
+    () => `Replace the node pool's settings with the output of ${plugin('boot-config')}`,
+  ),
   DISK_LOW: warning('Remove unused images, or enlarge the disk'),
   DISK_FULL: error('Remove unused images, or enlarge the disk'),
   CPU_THROTTLED: warning(

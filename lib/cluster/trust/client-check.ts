@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
+import type { BootKeyKind } from '../../base/core/boot-entry.ts'
 import type { Revocation } from '../../base/core/credentials.ts'
 import { loopbackCommonName } from '../../base/core/loopback-name.ts'
 import { clientAuthUsage, readCertificates, subjectOf } from './certificate-chain.ts'
@@ -19,8 +20,10 @@ export type ClientAuthentication =
       readonly isAnonymous?: boolean
       /** True for a loopback certificate, which no other node accepts. `bearer` is then this node. */
       readonly isLoopback?: boolean
+      /** Set on the boot entry's listener, whose clients are no members. */
+      readonly boot?: BootKeyKind
     }
-  | { readonly ok: false; readonly reason: string; readonly isRevoked?: boolean }
+  | { readonly ok: false; readonly reason: string; readonly isRevoked?: boolean; readonly isBoot?: true }
 
 /** The CA and revocations that client certificates are checked against. */
 export interface ClientTrust {

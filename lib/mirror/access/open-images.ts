@@ -196,13 +196,17 @@ export class OpenImages {
     return isOpen
   }
 
-  /** May any pod pull this tag or digest? Waits a few seconds at most, and never rejects. */
-  async isOpen(name: ManifestName): Promise<boolean> {
+  /**
+   * May any pod pull this tag or digest? Waits a few seconds at most, and never rejects.
+   * @param isForOtherNode a new node is pulling, so no pull of this node's containerd follows
+   */
+  async isOpen(name: ManifestName, isForOtherNode = false): Promise<boolean> {
     const { grants, log } = this.#options
     const { isOpen, reason, hasProbeFailed } = await this.decide(name)
     const isException = isOpen && reason === 'public-during-outage'
     if (isException)
       log.warn({ ...name }, 'a private image is served without authorization: its registry is down')
+    if (isForOtherNode) return isOpen
     this.#leftToRegistry.set(keyOf(name), isOpen ? undefined : hasProbeFailed)
     if (!isOpen || isException) grants.pullDeclined(name)
     for (const image of isOpen ? this.#held(name) : []) {

@@ -71,7 +71,7 @@ export class RequestAccess {
 
   async #isOpen(
     registry: string,
-    { target, anonymous = false }: LookupQuery,
+    { target, anonymous = false, boot }: LookupQuery,
     builds: ManifestName['builds'],
   ): Promise<boolean> {
     const { images, settings, originalsOf } = this.#options
@@ -79,7 +79,8 @@ export class RequestAccess {
     const isOpen = async (repository: string) => {
       const name = { registry, repository, reference, ...(builds && { builds }) }
       if (imageAccess(settings(), name).isOpen) return true
-      return anonymous ? images.isOpenToAnyClient(name) : images.isOpen(name)
+      if (anonymous) return images.isOpenToAnyClient(name)
+      return images.isOpen(name, boot !== undefined)
     }
     const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))
     return results.length > 0 && results.every(Boolean)

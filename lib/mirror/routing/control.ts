@@ -67,6 +67,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
     },
     readAhead: async (blob) => readAhead?.plan(blob) ?? [],
     isLastSource: (request) => selector.isLastSource(request),
+    rateForNewNode: (blob) => selector.rateForNewNode(blob),
     transferStarted: (peerId) => selector.started(peerId),
     transferred(report) {
       selector.finished(report)
@@ -90,7 +91,7 @@ export function createRegistryControl(options: RegistryControlOptions): Registry
         method: report.method === 'GET' || report.method === 'HEAD' ? report.method : 'other',
         status: String(report.status),
         source: report.source,
-        from: report.fromPeer ? 'peer' : 'client',
+        from: report.boot ? 'boot' : report.fromPeer ? 'peer' : 'client',
       })
       metrics.count('starling_request_bytes_total', { source: report.source }, report.bytes)
       metrics.observe('starling_request_duration_seconds', report.durationMs / 1000, {

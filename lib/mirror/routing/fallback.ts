@@ -83,6 +83,14 @@ export class Fallback {
     return false
   }
 
+  /** Whether a new node's containerd can get a blob from the registry. It has credentials for any private pull that has begun. */
+  async servesNewNode(blob: BlobName, holder: PeerId | undefined): Promise<boolean> {
+    const subject = `${blob.registry}/${blob.repository}`
+    const [origin] = await Promise.all([holder && this.originOf(blob, holder, subject), this.#check(blob)])
+    const access = this.#options.sources.registries.repository(blob).access(this.#nowMs)
+    return access === 'serves' || (access === 'denied' && origin?.isImported !== true)
+  }
+
   /** Asks a holder where it got a blob, unless it has recently responded about `subject`. */
   originOf(blob: BlobName, holder: PeerId, subject: string = blob.digest): Promise<BlobOrigin> {
     const key = `${holder} ${subject}`

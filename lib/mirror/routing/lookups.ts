@@ -17,7 +17,8 @@ import {
 } from '../../base/core/lookup.ts'
 import { joinFlight, type LookupFlights } from '../flights/lookup.ts'
 import { observePull } from '../tags/observed-pulls.ts'
-import { createReferences, type ReferencesOptions } from '../tags/references.ts'
+import { createReferences, type ReferencesOptions, type TagServices } from '../tags/references.ts'
+import { type BootLookupOptions, createBootLookup } from './boot-lookups.ts'
 import { findInOtherRegistries } from './other-registries.ts'
 import type { ReadAhead } from './read-ahead.ts'
 import { createRegistryNames, type RegistryNamesOptions } from './registry-names.ts'
@@ -26,8 +27,13 @@ import { type UnfinishedOptions, withUnfinished } from './unfinished.ts'
 
 type DownloadClaim = NonNullable<LookupQuery['claim']>
 
-export interface LookupOptions extends RegistryNamesOptions, ReferencesOptions, UnfinishedOptions {
+export interface LookupOptions
+  extends RegistryNamesOptions,
+    ReferencesOptions,
+    UnfinishedOptions,
+    Pick<BootLookupOptions, 'confirmOutage'> {
   readonly membership: MembershipService
+  readonly tags: TagServices
   readonly readAhead?: ReadAhead
   readonly selector: SourceSelector
   readonly flights: LookupFlights
@@ -44,10 +50,12 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   const { catalog, access, selector, flights, readAhead, clock, metrics } = options
   const { registryOfQuery, list } = createRegistryNames(options)
   const { begin, isExcluded } = createReferences(options)
+  const lookUpForNewNode = createBootLookup(options)
 
   async function lookup(asked: LookupQuery): Promise<LookupAnswer> {
     const registry = registryOfQuery(asked)
     if (typeof registry !== 'string') return counted(registry)
+    if (asked.boot) return lookUpForNewNode(registry, asked)
     const intercepted = options.intercept?.(registry, asked)
     if (intercepted !== undefined) return intercepted
     const delay = options.beforeLookup?.(registry, asked)

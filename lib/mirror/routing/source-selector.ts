@@ -32,6 +32,7 @@ import type { Pull } from './ranking/pulls.ts'
 import { rateFacts } from './ranking/rate-facts.ts'
 import { decide, type Facts, mayUseRegistry, needsQueue, type SpoolFacts } from './ranking/rules.ts'
 import type { Situation } from './ranking/situation.ts'
+import { recentRate } from './ranking/zone-rates.ts'
 import type { RateService } from './rates/service.ts'
 import { type LocalDownloads, RegistryTrials, type RegistryTrialsOptions } from './registry-trials.ts'
 
@@ -257,6 +258,14 @@ export class SourceSelector extends PeerRanking implements SourceModel {
     const stallMs = this.#options.settings().stallTimeoutMs + timeoutResponses * this.roundTripMs(peerId)
     const isShared = this.isFar(peerId) && this.sources.peers.of(peerId).load.peers > 1
     return isShared && this.parentOf(peerId) !== undefined && 2 * stallMs < lateMs
+  }
+
+  /** See `RegistryControl.rateForNewNode`. */
+  async rateForNewNode(blob: BlobName): Promise<number> {
+    const { settings, rates } = this.#options
+    const holder = this.candidatesFor(blob.registry, blob.digest).candidates[0]?.peer.peerId ?? this.self
+    if (settings().isMetered || !(await this.#fallback.servesNewNode(blob, holder))) return 0
+    return recentRate(rates.samples(blob.registry), this.nowMs)
   }
 
   /** Containerd resolves an image. @param root its digest, unless the registry resolves it */

@@ -58,7 +58,9 @@ export interface ReferencesOptions {
   readonly access: RequestAccess
   /** Used by `resolveTags: fresh`. */
   readonly upstream: Pick<UpstreamReach, 'decidesTag'>
-  readonly tags: TagServices
+  readonly tags: Pick<TagServices, 'builds' | 'namespaces' | 'pullFailed' | 'served'> & {
+    readonly resolver: Pick<TagResolver, 'begin' | 'record'>
+  }
   readonly tagSource: Pick<TagSource, 'whyRegistry'>
   /** Tags that `starling spread` is resolving at the registry right now. */
   readonly bypassedTags: ReadonlySet<Reference>

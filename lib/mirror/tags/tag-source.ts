@@ -33,6 +33,8 @@ export interface KnownTag extends TagName {
   readonly platform?: Platform | undefined
   /** The monotonic time at which the lookup began. */
   readonly startedMs: number
+  /** A new node is pulling, so this node's earlier and later pulls are no attempts of the same pull. */
+  readonly isForOtherNode?: true
 }
 
 /** The recent pulls of one tag on this node. */
@@ -126,11 +128,12 @@ export class TagSource {
 
   #attemptOf(
     name: string,
-    { registry, repository, digest }: KnownTag,
+    { registry, repository, digest, isForOtherNode }: KnownTag,
     parts: readonly Digest[],
   ): DelegatedPull {
     const known = this.#attempts.get(name)
     const fresh = { registry, repository, digest, parts: new Set(parts), unserved: new Set<Digest>() }
+    if (isForOtherNode) return fresh
     const attempt = known?.digest === digest ? known : fresh
     attempt.parts = fresh.parts
     // Each retry renews the entry, so that it cannot expire during the kubelet's backoff.

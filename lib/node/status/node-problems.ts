@@ -77,7 +77,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
       'CONFIG_INEFFECTIVE',
       'public.duringOutage: namespaces needs keepUsed.enabled, and Starling in a Kubernetes pod',
     )
-  problems.push(...sources.prefetch.problems())
+  problems.push(...sources.prefetch.problems(), ...mirror.bootProblems())
   if (settings.pending().length > 0)
     add('RESTART_REQUIRED', `changes of ${settings.pending().join(', ')} in the configuration need a restart`)
   problems.push(...[mirror.problem(), sources.cpu.problem()].filter((found) => found !== undefined))

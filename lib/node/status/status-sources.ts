@@ -41,5 +41,5 @@ export interface StatusSources extends ContainerdSources {
     RegistryClient,
     'requestManifest' | 'probeImage' | 'registriesWithUnknownHosts' | 'silentEndpoints'
   >
-  readonly mirror: Pick<Mirror, 'network' | 'registryAddresses' | 'problem'>
+  readonly mirror: Pick<Mirror, 'network' | 'registryAddresses' | 'problem' | 'bootProblems'>
 }

@@ -168,13 +168,13 @@ export class SpecControl implements RegistryControl {
     return undefined
   }
 
+  rateForNewNode: RegistryControl['rateForNewNode'] = async () => Number.POSITIVE_INFINITY
+
   async isOffline(): Promise<boolean> {
     return false
   }
 
-  transferStarted(): void {
-    this.running++
-  }
+  transferStarted = (): void => void this.running++
 
   transferred(report: TransferReport): void {
     this.running--

@@ -2,6 +2,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http'
 import { parseRange, wholeBody } from '../../../base/core/byte-range.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type {
+  BlobName,
   Found,
   FoundDownload,
   FoundSpool,
@@ -13,6 +14,7 @@ import { isPageType } from '../../../base/core/media-types.ts'
 import type { GeneratedContent } from '../../../base/core/repair.ts'
 import type { RequestReason } from '../../../base/core/request-reason.ts'
 import { isContainerd, isContainerd21OrLater, streamsWithoutLength } from '../../../base/core/user-agent.ts'
+import { forNewNode } from '../http/boot-request.ts'
 import type { ClientResponse } from '../http/client-response.ts'
 import { etagOf } from '../http/conditional.ts'
 import {
@@ -56,6 +58,8 @@ export class Exchange {
   local: boolean | undefined
   /** `requeue` has sent the response. */
   isRequeued = false
+  /** Set for a new node's request: see `BootGate.admit`. */
+  admit: ((exchange: Exchange, blob: BlobName) => Promise<boolean>) | undefined
 
   constructor(
     request: RegistryRequest,
@@ -76,13 +80,15 @@ export class Exchange {
     target: LookupTarget,
     subject: MissSubject,
   ): Promise<Found | FoundDownload | FoundSpool | undefined> {
-    const { registry, fromPeer, head, fromStarling, anonymous, platform, isListedLayer, entry } = this.request
-    const wanted = !head && !fromPeer && target.kind === 'digest'
+    const { registry, fromPeer, head, fromStarling, anonymous, platform, isListedLayer, entry, boot } =
+      this.request
+    const wanted = !head && !fromPeer && !boot && target.kind === 'digest'
     const answer = await services.control.lookup({
       registry,
       target,
       fromPeer,
       ...(entry && { entry }),
+      ...(boot && { boot }),
       ...(fromStarling ? { fromStarling } : {}),
       ...(head ? { head } : {}),
       ...(anonymous ? { anonymous } : {}),
@@ -140,7 +146,7 @@ export class Exchange {
   }
 
   get canRequeue(): boolean {
-    return !this.out.headSent && isContainerd21OrLater(this.headers['user-agent'])
+    return !this.out.headSent && !this.request.boot && isContainerd21OrLater(this.headers['user-agent'])
   }
 
   /** Makes containerd free its download slot and repeat the request; lib/mirror/flights/planner/download-queue.ts has the reason. */
@@ -168,11 +174,11 @@ export class Exchange {
     const { signal } = this.out
     const answer = signal.aborted ? unavailable(abortReason(signal)) : failure
     this.reason = { code: answer.reason, text: answer.message }
-    const { back, route, registry = '' } = this.request
+    const { back, route, registry = '', boot, head } = this.request
     if (back === undefined || route.kind !== 'blob' || signal.aborted) {
       // Containerd does not read the body of a 404. It closes the connection instead, which costs a TLS handshake.
       const isEmpty = answer.status === 404 && isContainerd(this.headers['user-agent'])
-      sendFailure(this.out, answer, this.request.head, isEmpty)
+      sendFailure(this.out, boot ? forNewNode(answer) : answer, head, isEmpty || boot !== undefined)
       return
     }
     // A 0.1.0 node relayed its containerd here. That node knows other holders, whereas an error would send containerd upstream.
@@ -226,6 +232,8 @@ export class Exchange {
 /** Describes why a request was aborted. */
 export function abortReason(signal: AbortSignal): Reason {
   if (signal.reason === 'shutdown') return { code: 'shutdown', text: 'this node is shutting down' }
+  if (signal.reason === 'released')
+    return { code: 'busy', text: 'this node is too busy or slow, so the new node uses the registry' }
   return { code: 'disconnected', text: 'the client disconnected' }
 }
 

@@ -37,7 +37,8 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps, isRetr
     return true
   }
   const result = await transfer(request, services, wanted)
-  if (resume === undefined && !isRetry && !exchange.request.fromPeer) {
+  const { fromPeer, boot } = exchange.request
+  if (resume === undefined && !isRetry && !fromPeer && !boot) {
     const next = await replaceHolders(exchange, services, request.name, found, result)
     if (next !== undefined) return fromPeers({ ...request, found: next }, services, true)
   }
@@ -45,7 +46,8 @@ export async function fromPeers(request: BlobRequest, services: PeerDeps, isRetr
   const hasResponded =
     exchange.isRequeued || (result.outcome === 'disputed' && (await fromVerifiedCopy(request, services)))
   if (hasResponded) return true
-  if (result.outcome !== 'finished') await untilOnline(services.control, found.registry, exchange.out.signal)
+  if (result.outcome !== 'finished' && !boot)
+    await untilOnline(services.control, found.registry, exchange.out.signal)
   finish(request, services, result)
   return true
 }
@@ -84,8 +86,11 @@ async function transfer(
       isWhole ? services.cache.likelySize(digest) : undefined,
     ),
     unfinished: found.unfinished,
-    name: { registry: found.registry, repository: name },
-    canFallBack: true,
+    // The rules for running transfers judge this node's own pulls. `BootGate` judges those of new nodes.
+    ...(!exchange.request.boot && {
+      name: { registry: found.registry, repository: name },
+      canFallBack: true,
+    }),
     hasResponded: () => out.headSent,
     begunSizeBytes: resume?.sizeBytes,
     signal: out.signal,
@@ -111,6 +116,12 @@ async function transfer(
     }
     const stripes = { thresholdBytes: settings.stripeThresholdBytes, maxHolders: settings.stripeWidth }
     const deps = settings.verify === 'full' ? services : { ...services, startCheck: startNoCheck }
+    // New nodes leave half of the download slots to this node's containerd.
+    if (exchange.request.boot)
+      return await runTransfer(job, sink, {
+        ...deps,
+        ...(deps.downloads && { downloads: deps.downloads.halved() }),
+      })
     const refreshHolders = () => currentHolders(services, name, found)
     return await runTransfer(
       { ...job, stripes, refreshHolders, isRelay: found.source === 'relay' },

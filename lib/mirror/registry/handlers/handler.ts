@@ -5,6 +5,7 @@ import type { ContentRequest, RequestReport } from '../../../base/core/lookup.ts
 import { mirrorOnlyHeader } from '../../../base/core/mirror-header.ts'
 import type { Logger } from '../../../base/core/ports.ts'
 import type { ClientAuthentication } from '../../../cluster/trust/client-check.ts'
+import { bootHeaders, forNewNode, parseBootRequest } from '../http/boot-request.ts'
 import { ClientResponse } from '../http/client-response.ts'
 import { askAgain, type OciFailure } from '../http/oci-error.ts'
 import {
@@ -83,18 +84,22 @@ export class RegistryHandler {
     request: IncomingMessage,
     response: ServerResponse,
     client: ClientAuthentication,
+    admit?: Exchange['admit'],
   ): Promise<void> {
     const startedMs = this.#services.now()
     const out = new ClientResponse(response, this.#services.limits.clientTimeoutMs, (event) =>
       this.#services.metrics.count('starling_parked_slots_total', { direction: 'upload', event }),
     )
-    const isAnonymous = client.ok && client.isAnonymous === true
-    const parsed = parseRequest(request.method ?? '', request.url ?? '', request.headers, isAnonymous)
+    const { method = '', url = '' } = request
+    const isBoot = isNewNode(client)
+    const headers = isBoot ? bootHeaders(request.headers) : request.headers
+    const parsed =
+      client.ok && client.boot
+        ? parseBootRequest(method, url, headers, client.boot)
+        : parseRequest(method, url, headers, client.ok && client.isAnonymous === true)
     const isLoopback = client.ok && client.isLoopback === true
     const exchange =
-      client.ok && 'value' in parsed
-        ? new Exchange(parsed.value, request.headers, out, isLoopback)
-        : undefined
+      client.ok && 'value' in parsed ? new Exchange(parsed.value, headers, out, isLoopback) : undefined
     let refusal: OciFailure | undefined
     if (!client.ok) refusal = refusedClient(client.reason)
     else if ('failure' in parsed) refusal = parsed.failure
@@ -102,9 +107,11 @@ export class RegistryHandler {
     const content = 'value' in parsed ? requestedContent(parsed.value) : undefined
     this.#reportAtEnd({ request, response, client, startedMs, out, exchange, content, refusal })
     if (refusal !== undefined || exchange === undefined) {
-      sendFailure(out, refusal ?? refusedClient(''), request.method === 'HEAD')
+      const failure = refusal ?? refusedClient('')
+      sendFailure(out, isBoot ? forNewNode(failure) : failure, method === 'HEAD', isBoot)
       return
     }
+    exchange.admit = admit
     if (this.#stopping) response.setHeader('connection', 'close')
     if (!this.#takeUploadSlot(exchange, client)) return
     this.#declareUploadLoad(exchange, response, client)
@@ -118,7 +125,8 @@ export class RegistryHandler {
   /** Tracks the request until its response closes, and then reports it. */
   #reportAtEnd(received: ReceivedRequest): void {
     const { request, response, client, startedMs, out, exchange, content, refusal } = received
-    const id = requestIdOf(request.headers)
+    const isBoot = isNewNode(client)
+    const id = isBoot ? undefined : requestIdOf(request.headers)
     const startedAtMs = Date.now()
     const report = (): RequestReport => ({
       method: (request.method ?? '').slice(0, 20),
@@ -134,7 +142,8 @@ export class RegistryHandler {
       startedAtMs,
       durationMs: this.#services.now() - startedMs,
       incomplete: out.headSent && !response.writableFinished && !out.hasLeft,
-      fromPeer: exchange?.request.fromPeer ?? false,
+      fromPeer: isBoot || (exchange?.request.fromPeer ?? false),
+      ...(isBoot && { boot: true }),
       ...(exchange?.local === undefined ? {} : { local: exchange.local }),
       ...(exchange && snapshotterRequestOf(exchange.request, exchange.headers) && { lazy: true }),
       client: client.ok ? client.bearer.name : undefined,
@@ -238,6 +247,10 @@ const noLogin: OciFailure = {
 }
 
 const tooBusyForContainerd: OciFailure = unavailable({ code: 'busy', text: tooBusy.message })
+
+function isNewNode(client: ClientAuthentication): boolean {
+  return client.ok ? client.boot !== undefined : client.isBoot === true
+}
 
 function refusedClient(reason: string): OciFailure {
   return { status: 403, code: 'DENIED', reason: 'denied', message: reason, headers: { connection: 'close' } }

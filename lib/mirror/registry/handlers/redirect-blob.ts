@@ -21,7 +21,8 @@ export async function fromRedirect(
 ): Promise<boolean> {
   if (found.source === 'parent') return false
   const { mode } = services.limits.transfer
-  if (mode === 'proxy' || exchange.request.fromPeer || exchange.isLoopback) return false
+  const { fromPeer, boot } = exchange.request
+  if (mode === 'proxy' || fromPeer || boot || exchange.isLoopback) return false
   // Containerd sends credentials to any host that responds 401, and a pull secret covers the whole registry.
   if (found.guarded === true) return false
   const path = peerPath('blobs', name, found)

@@ -32,6 +32,8 @@ export async function serveBlob(
   const request = { exchange, name, rangeHeader }
   if (exchange.request.head)
     return headBlob({ ...request, found: hasCandidates(found) ? found : foundIn('holders', found) }, deps)
+  const blob = { registry: found.registry, repository: name, digest }
+  if (exchange.admit !== undefined && !(await exchange.admit(exchange, blob))) return
   if (hasCandidates(found)) {
     for (const source of sources) if (await source({ ...request, found }, deps)) return
   } else if (found.source === 'download' || exchange.request.fromPeer)

@@ -7,6 +7,7 @@ import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
 import { isUnchanged } from '../http/conditional.ts'
 import type { RegistryRoute } from '../http/request.ts'
 import type { Manifest } from '../local/verified-cache.ts'
+import { maxDelayMs } from '../transfer/plan/boot-delay.ts'
 import { runTransfer } from '../transfer/transfer.ts'
 import type { TransferDeps } from '../transfer/transfer-job.ts'
 import type { Exchange } from './exchange.ts'
@@ -134,7 +135,9 @@ async function readFromPeers(
   found: Found,
 ): Promise<Uint8Array | undefined> {
   const chunks: Uint8Array[] = []
-  const isDownload = !exchange.request.head && !exchange.request.fromPeer
+  const { head, fromPeer, boot } = exchange.request
+  const isDownload = !head && !fromPeer && !boot
+  const { signal } = exchange.out
   const result = await runTransfer(
     {
       digest: found.digest,
@@ -143,7 +146,7 @@ async function readFromPeers(
       candidates: found.candidates,
       maxSizeBytes: maxManifestSizeBytes,
       urgent: true,
-      signal: exchange.out.signal,
+      signal: boot ? AbortSignal.any([signal, AbortSignal.timeout(maxDelayMs)]) : signal,
       ...(isDownload && { name: { registry: found.registry, repository: name }, canFallBack: true }),
       ...(found.source === 'parent' ? followFlight(exchange, services, name, found) : {}),
     },

@@ -1,4 +1,5 @@
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
 import { isLoopback } from '../../../base/core/peer.ts'
 import type { FlowSlot } from '../transfer/plan/transfer-limiter.ts'
 import { closeGracefully } from './close-gracefully.ts'
@@ -35,6 +36,8 @@ export class ClientResponse {
   slot: FlowSlot | undefined
   /** Returns the delay in milliseconds that the rate limit imposes on a write. */
   pace: (bytes: number) => number = () => 0
+  /** If set, no write is larger, even for a fast client. */
+  maxWriteBytes: number | undefined
 
   /** @param onParked called when the upload slot is released or reacquired */
   constructor(
@@ -57,7 +60,7 @@ export class ClientResponse {
     })
   }
 
-  /** Aborted when the client goes away, or the work should end: `reason` is `gone` or `shutdown`. */
+  /** Aborted when the client goes away, or the work should end: `reason` is `gone`, `shutdown` or `released`. */
   get signal(): AbortSignal {
     return this.#abort.signal
   }
@@ -65,6 +68,20 @@ export class ClientResponse {
   /** Aborts an unfinished response because the node is stopping. */
   shutDown(): void {
     if (!this.#response.writableEnded) this.#abort.abort('shutdown')
+  }
+
+  /** Aborts an unfinished response, so that the client continues at the registry. */
+  release(): void {
+    if (!this.#response.writableEnded) this.#abort.abort('released')
+  }
+
+  /** Null once the response has ended. */
+  get socket(): Socket | null {
+    return this.#response.socket
+  }
+
+  onClose(listener: () => void): void {
+    this.#response.once('close', listener)
   }
 
   /** Whether the client runs in this node's network namespace. */
@@ -119,15 +136,16 @@ export class ClientResponse {
    */
   async write(bytes: Uint8Array): Promise<void> {
     let from = 0
-    for (let at = 0; at < bytes.length; at += stepSizeBytes) {
-      const end = Math.min(at + stepSizeBytes, bytes.length)
+    const stepBytes = this.maxWriteBytes ?? stepSizeBytes
+    for (let at = 0; at < bytes.length; at += stepBytes) {
+      const end = Math.min(at + stepBytes, bytes.length)
       const waitMs = this.pace(end - at)
       if (waitMs > 0) {
         await this.#hand(bytes.subarray(from, at))
         from = at
         await this.#until((done) => void setTimeout(done, waitMs))
       }
-      if (waitMs === 0 && !this.#isSlow && end < bytes.length) continue
+      if (waitMs === 0 && !this.#isSlow && this.maxWriteBytes === undefined && end < bytes.length) continue
       await this.#hand(bytes.subarray(from, end))
       from = end
     }

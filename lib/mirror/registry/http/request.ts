@@ -1,6 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
 import { lastPath } from '../../../adapters/hosts-toml/fresh-tags.ts'
+import type { BootKeyKind } from '../../../base/core/boot-entry.ts'
 import { listedLayerParameter, unfinishedParameter } from '../../../base/core/candidate.ts'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import type { ContentRequest, MirrorEntry } from '../../../base/core/lookup.ts'
@@ -51,6 +52,8 @@ export interface RegistryRequest {
   readonly fromStarling: boolean
   /** The client has shown no certificate. */
   readonly anonymous: boolean
+  /** See `LookupQuery.boot`. */
+  readonly boot?: BootKeyKind
   /** See `LookupQuery.isListedLayer`. */
   readonly isListedLayer?: true
   /** See `LookupQuery.isUnfinished`. */

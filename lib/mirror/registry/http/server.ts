@@ -24,8 +24,17 @@ export type RequestListener = (
   client: ClientAuthentication,
 ) => Promise<void>
 
+/** The certificates of a listener. One for clients that are no members has only the required ones. */
+export type ServerCredentials = Pick<RegistryCredentials, 'clientCaPem' | 'serving' | 'ticketKeys'> &
+  Partial<RegistryCredentials>
+
 export interface RegistryServerOptions {
-  readonly credentials: RegistryCredentials
+  readonly credentials: ServerCredentials
+  /** Replaces the check of members, on a listener for other clients. */
+  readonly foreignClients?: {
+    check(socket: TLSSocket): ClientAuthentication
+    handshakeFailed(error: Error, socket: TLSSocket): void
+  }
   readonly limits: RegistryLimits
   /** Handles a request. The connection's next request waits until this response ends. */
   readonly onRequest: RequestListener
@@ -74,7 +83,7 @@ export class RegistryServer {
   readonly #connections: ServerConnections
   #arrivals = 0
   readonly #guard: ConnectionGuard
-  #credentials: RegistryCredentials
+  #credentials: ServerCredentials
   /** When each refusal message was last logged. */
   readonly #refusalLoggedMs = new Map<string, number>()
 
@@ -115,7 +124,7 @@ export class RegistryServer {
    * Applies new certificates to new connections. Existing connections are verified against the new CA at their next
    * request.
    */
-  setCredentials(credentials: RegistryCredentials): void {
+  setCredentials(credentials: ServerCredentials): void {
     this.#credentials = credentials
     for (const server of this.#servers) {
       if ('setSecureContext' in server) server.setSecureContext(secureContextOf(credentials))
@@ -162,9 +171,10 @@ export class RegistryServer {
     const server = createServer(options, (request, response) => this.#accept(request, response))
     this.#guard.watch(server)
     this.#serveOn(server)
-    admitLocalClients(server, host, (socket) =>
-      this.#clients.admitLoopback(socket, this.#credentials.client.certPem),
-    )
+    if (this.#options.foreignClients === undefined)
+      admitLocalClients(server, host, (socket) =>
+        this.#clients.admitLoopback(socket, this.#credentials.client?.certPem ?? ''),
+      )
     server.on('secureConnection', (socket) => {
       if (socket.authorized) this.#connections.established(socket)
       else this.#handshakeFailed(new Error('the certificate was refused'), socket)
@@ -204,6 +214,7 @@ export class RegistryServer {
 
   #handshakeFailed(error: Error, socket: TLSSocket): void {
     this.#connections.failed()
+    this.#options.foreignClients?.handshakeFailed(error, socket)
     const reason = handshakeReason(error, socket)
     this.#options.metrics.count('starling_registry_handshakes_refused_total', { reason })
     const detail = socket.authorizationError ? String(socket.authorizationError) : error.message
@@ -262,7 +273,8 @@ export class RegistryServer {
       return
     }
     const closed = new Promise<void>((resolve) => response.once('close', resolve))
-    const client = socket instanceof TLSSocket ? this.#clients.check(socket) : localClient
+    const clients = this.#options.foreignClients ?? this.#clients
+    const client = socket instanceof TLSSocket ? clients.check(socket) : localClient
     await this.#options.onRequest(request, response, client)
     await closed
   }
@@ -276,7 +288,7 @@ function ignoreBody(request: IncomingMessage): void {
   })
 }
 
-function secureContextOf(credentials: RegistryCredentials) {
+function secureContextOf(credentials: ServerCredentials) {
   return {
     ...cipherOptions,
     ca: credentials.clientCaPem,

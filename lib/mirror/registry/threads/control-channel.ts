@@ -156,6 +156,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     readAhead: (query) => ask('readAhead', query),
     isLastSource: (query) => ask('isLastSource', query),
     sendHeadersEarly: (query) => ask('sendHeadersEarly', query),
+    rateForNewNode: (query) => ask('rateForNewNode', query, options.claimTimeoutMs),
     isOffline: (query) => ask('isOffline', query),
     list: (query) => ask('list', query),
     async flight(query) {

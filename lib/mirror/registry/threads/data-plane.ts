@@ -1,18 +1,21 @@
 // The OCI registry API that containerd and peers pull from. `http/` accepts requests, `handlers/` chooses a source, and
 // `local/` and `transfer/` read from the store and from peers.
 
+import { isDeepStrictEqual } from 'node:util'
 import type { BlobReader } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { diskLimits as limitsAt } from '../../../base/core/disk-space.ts'
 import type { RegistryControl, RequestReport } from '../../../base/core/lookup.ts'
 import type { Endpoint, RegistryEndpoint } from '../../../base/core/peer.ts'
 import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
+import { SerialQueue } from '../../../base/system/serial-queue.ts'
+import type { BootListener } from '../boot/boot-listener.ts'
 import { BufferPool } from '../buffer-pool.ts'
 import { fillSpools } from '../handlers/fill-spool.ts'
 import { RegistryHandler } from '../handlers/handler.ts'
 import { createRecentSizes } from '../handlers/recent-sizes.ts'
 import type { RegistryServices } from '../handlers/services.ts'
-import { RegistryServer } from '../http/server.ts'
+import { RegistryServer, type RegistryServerOptions } from '../http/server.ts'
 import { AgreedMaps } from '../integrity/agreed-maps.ts'
 import { Arrivals } from '../integrity/arrival.ts'
 import { Disputes } from '../integrity/dispute.ts'
@@ -29,6 +32,7 @@ import { PeerClient } from '../peers/peer-client.ts'
 import { type FlowState, TransferLimiter } from '../transfer/plan/transfer-limiter.ts'
 import { createRecentBytesMemory, RecentBytes } from '../transfer/recent-bytes.ts'
 import { TransferBudget } from '../transfer/transfer-budget.ts'
+import type { BootEvent, BootListening } from './messages.ts'
 
 export interface DataPlaneOptions {
   readonly credentials: RegistryCredentials
@@ -56,6 +60,10 @@ export class DataPlane {
   readonly #disputes: Disputes
   readonly #peers: PeerClient
   readonly #stopped = new AbortController()
+  readonly #serverOptions: Omit<RegistryServerOptions, 'credentials'>
+  readonly #bootTurns = new SerialQueue()
+  #boot: { readonly listener: BootListener; readonly endpoints: BootListening['endpoints'] } | undefined
+  #isStopping = false
 
   constructor(options: DataPlaneOptions) {
     const { credentials, limits, reader, control, clock, log, metrics } = options
@@ -114,14 +122,14 @@ export class DataPlane {
     }
     const handler = new RegistryHandler(this.#services, log)
     this.#handler = handler
-    this.#server = new RegistryServer({
-      credentials,
+    this.#serverOptions = {
       limits,
       clock,
       log,
       metrics,
       onRequest: (request, response, client) => handler.handle(request, response, client),
-    })
+    }
+    this.#server = new RegistryServer({ ...this.#serverOptions, credentials })
   }
 
   requestsInFlight(): number {
@@ -141,6 +149,27 @@ export class DataPlane {
   setCredentials(credentials: RegistryCredentials): void {
     this.#server.setCredentials(credentials)
     this.#peers.setCredentials(credentials)
+  }
+
+  /** Opens, updates or closes the listener for new nodes. Closing it also ends its connections. */
+  setBoot(listening: BootListening | undefined, onEvent: (event: BootEvent) => void): Promise<void> {
+    return this.#bootTurns.run(async () => {
+      const { BootListener } = await import('../boot/boot-listener.ts')
+      if (this.#isStopping) return
+      if (listening && isDeepStrictEqual(listening.endpoints, this.#boot?.endpoints))
+        return this.#boot?.listener.update(listening)
+      this.#boot?.listener.server.closeAll()
+      this.#boot = undefined
+      if (listening === undefined) return
+      const listener = new BootListener(listening, {
+        ...this.#serverOptions,
+        services: this.#services,
+        handler: this.#handler,
+        onEvent,
+      })
+      this.#boot = { listener, endpoints: listening.endpoints }
+      await listener.listen(listening)
+    })
   }
 
   /** Applies new limits to transfers that start later. */
@@ -173,19 +202,21 @@ export class DataPlane {
   /** Stops listening. Running responses get `graceMs` to finish, and then end with FIN. */
   async stop(graceMs: number): Promise<void> {
     this.retire()
-    if (!(await settles(this.#server.retire(), graceMs))) {
+    this.#isStopping = true
+    const servers = [this.#server, ...(this.#boot ? [this.#boot.listener.server] : [])]
+    if (!(await settles(Promise.all(servers.map((server) => server.retire())), graceMs))) {
       this.#handler.abortRequests()
       await settles(this.#handler.idle(), abortWaitMs)
     }
     this.#stopped.abort()
-    this.#server.closeAll()
+    for (const server of servers) server.closeAll()
     this.#disputes.close()
     this.#peers.close()
     this.#services.store.close()
   }
 }
 
-function settles(work: Promise<void>, timeoutMs: number): Promise<boolean> {
+function settles(work: Promise<unknown>, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {
     const timer = setTimeout(() => resolve(false), timeoutMs)
     void work.then(() => {

@@ -24,6 +24,7 @@ import {
 import { createRecentBytesMemory, passedBodies } from '../transfer/recent-bytes.ts'
 import { createFlowMemory } from '../transfer/shared-flow.ts'
 import { createStallFlag } from './control-channel.ts'
+import type { BootEvent, BootListening } from './messages.ts'
 import { RegistryThread } from './thread.ts'
 
 export interface RegistryHostOptions {
@@ -43,6 +44,7 @@ export interface RegistryHostOptions {
   readonly graceMs: number
   /** The interval for reporting and releasing memory. */
   readonly memoryIntervalMs?: number
+  readonly onBootEvent?: (event: BootEvent) => void
   readonly log: Logger
   readonly metrics: Metrics
 }
@@ -56,6 +58,8 @@ export interface RegistryHost extends Service {
   setSource(source: BlobSource): void
   /** Applies new limits to transfers that start later. */
   tune(tuning: RegistryTuning): void
+  /** Opens, updates or closes the listener for new nodes. */
+  setBoot(listening: BootListening | undefined): void
   /** Makes one worker verify a local blob. */
   inspect(digest: Digest): void
   /** Makes later responses close their connections, so that clients move to the new listener. */
@@ -85,6 +89,7 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
   let bound: RegistryEndpoint[] = []
   let source = options.source
   let current: RegistryCredentials
+  let boot: BootListening | undefined
   let unsubscribe = (): void => {}
   let stopping = false
   let memoryTimer: NodeJS.Timeout | undefined
@@ -107,6 +112,7 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
         control,
         log: log.child({ worker: index }),
         metrics,
+        onBootEvent: options.onBootEvent,
         onExit(reason) {
           threads.delete(index)
           if (stopping) return
@@ -124,6 +130,7 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
     )
     threads.set(index, thread)
     thread.send({ type: 'passing', passing })
+    if (boot !== undefined) thread.send({ type: 'boot', listening: boot })
     return thread.listening
   }
 
@@ -207,6 +214,10 @@ export function createRegistryHost(options: RegistryHostOptions): RegistryHost {
       limits = { ...limits, ...tuning }
       for (const thread of threads.values()) thread.send({ type: 'tune', tuning })
     },
+    setBoot(listening) {
+      boot = listening
+      for (const thread of threads.values()) thread.send({ type: 'boot', listening })
+    },
     inspect(digest) {
       const [thread] = threads.values()
       thread?.send({ type: 'inspect', digest })
@@ -253,7 +264,7 @@ function limitsPerWorker(limits: RegistryLimits, workers: number): RegistryLimit
  * being shared. Port 0 is replaced by the assigned port.
  * @throws StarlingError PORT_IN_USE
  */
-async function reservePorts(
+export async function reservePorts(
   endpoints: readonly RegistryEndpoint[],
   held: readonly Endpoint[],
 ): Promise<RegistryEndpoint[]> {

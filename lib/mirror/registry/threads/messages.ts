@@ -2,6 +2,7 @@ import type { MessagePort } from 'node:worker_threads'
 import type { BlobSource } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type { RegistryEndpoint } from '../../../base/core/peer.ts'
+import type { ServerCredentials } from '../http/server.ts'
 import type { RegistryCredentials, RegistryLimits, RegistryTuning } from '../limits.ts'
 import type { RecentBytesMemory } from '../transfer/recent-bytes.ts'
 import type { SharedFlowMemory } from '../transfer/shared-flow.ts'
@@ -23,8 +24,29 @@ export interface RegistryWorkerData {
   readonly controlPort: MessagePort
 }
 
+/** The settings of the listener for new nodes. */
+export interface BootListening {
+  readonly endpoints: readonly RegistryEndpoint[]
+  readonly credentials: ServerCredentials
+  /** The accepted client certificates. */
+  readonly clientsPem: string
+  /** See `BootGate`. */
+  readonly awayUntilMs: Float64Array
+}
+
+/**
+ * `revoked`: a client has presented a key that is not accepted. `untrusted`: it has rejected this node's certificate. For both, `detail`
+ * is its address. `unbound`: the worker cannot listen, for the reason in `detail`.
+ */
+export interface BootEvent {
+  readonly kind: 'revoked' | 'untrusted' | 'unbound'
+  readonly detail: string
+}
+
 /** Main thread → worker. */
 export type ToWorker =
+  /** Opens or updates the listener for new nodes. Undefined closes it. */
+  | { readonly type: 'boot'; readonly listening: BootListening | undefined }
   | { readonly type: 'credentials'; readonly credentials: RegistryCredentials }
   | { readonly type: 'source'; readonly source: BlobSource }
   /** New limits for transfers that start later. */
@@ -41,6 +63,7 @@ export type ToWorker =
 /** Worker → main thread. */
 export type FromWorker =
   | { readonly type: 'listening' }
+  | { readonly type: 'boot'; readonly event: BootEvent }
   | {
       readonly type: 'failed'
       readonly code: string | undefined

@@ -6,8 +6,11 @@ import type { Digest } from '../../../base/core/digest.ts'
 import type { RegistryControl } from '../../../base/core/lookup.ts'
 import type { Endpoint } from '../../../base/core/peer.ts'
 import type { Service } from '../../../base/core/ports.ts'
+import type { Problem } from '../../../base/core/problems.ts'
+import type { BootService } from '../boot/boot-service.ts'
 import type { RegistryTuning } from '../limits.ts'
 import { createRegistryHost, type RegistryHost, type RegistryHostOptions } from './host.ts'
+import type { BootListening } from './messages.ts'
 
 export interface RegistryServiceOptions
   extends Pick<RegistryHostOptions, 'credentials' | 'source' | 'control' | 'log' | 'metrics'> {
@@ -28,6 +31,8 @@ export interface RegistryService extends Service {
   /** Switches to a new content store location. */
   setSource(source: BlobSource): void
   tune(config: NodeConfig): void
+  /** The problems of the listener for new nodes. */
+  bootProblems(): Problem[]
   /** Verifies a local blob, and reports the result to `RegistryControl.damaged` or `verified`. */
   inspect(digest: Digest): void
   /**
@@ -56,6 +61,9 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
   /** Receives every change from the time that its first worker starts. */
   let startingHost: RegistryHost | undefined
   const isEnding = () => ending.signal.aborted
+  let boot: BootService | undefined
+  let bootListening: BootListening | undefined
+  let { registry: listener } = first
   let current = hostFor(first)
   let started: Promise<void> | undefined
 
@@ -74,6 +82,7 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
       mapsPath,
       limits: { ...tuningOf(config), maxConnections: registry.maxConnections },
       graceMs: shutdownGraceMs,
+      onBootEvent: (event) => boot?.observe(event),
       log,
       metrics,
     })
@@ -89,13 +98,26 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
     retiring.delete(host)
   }
 
+  async function startBoot(): Promise<void> {
+    if (first.boot === undefined) return
+    const { BootService } = await import('../boot/boot-service.ts')
+    if (isEnding()) return
+    const apply = (listening: BootListening | undefined) => {
+      bootListening = listening
+      for (const host of all()) host.setBoot(listening)
+    }
+    boot = new BootService({ boot: first.boot, registry: () => listener, apply, log })
+    await boot.start()
+  }
+
   return {
     start() {
-      started ??= current.start()
+      started ??= current.start().then(startBoot)
       return started
     },
     async stop() {
       ending.abort()
+      await boot?.stop()
       await Promise.all(all().map((host) => host.stop()))
       await Promise.all(retiring.values())
     },
@@ -111,10 +133,12 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
     tune(config) {
       for (const host of all()) host.tune(tuningOf(config))
     },
+    bootProblems: () => boot?.problems() ?? [],
     inspect: (digest) => current.inspect(digest),
     async move(config) {
       const held = serving().flatMap((host) => host.addresses())
       const moved = hostFor(config, held)
+      moved.setBoot(bootListening)
       startingHost = moved
       try {
         await moved.start()
@@ -125,6 +149,7 @@ export function createRegistryService(options: RegistryServiceOptions): Registry
       if (retiring.size >= maxRetiring) void oldest?.stop()
       const old = current
       current = moved
+      listener = config.registry
       retiring.set(old, retire(old, config.shutdownGraceMs))
     },
   }

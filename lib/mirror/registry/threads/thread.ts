@@ -4,7 +4,7 @@ import type { RegistryControl } from '../../../base/core/lookup.ts'
 import type { Logger, Metrics } from '../../../base/core/ports.ts'
 import { workerEntry } from '../../../base/system/program-files.ts'
 import { serveControl } from './control-channel.ts'
-import type { FromWorker, MetricChange, RegistryWorkerData, ToWorker } from './messages.ts'
+import type { BootEvent, FromWorker, MetricChange, RegistryWorkerData, ToWorker } from './messages.ts'
 
 const entry = workerEntry('lib/mirror/registry/threads/worker')
 
@@ -22,6 +22,7 @@ export interface RegistryThreadHooks {
   readonly control: RegistryControl
   readonly log: Logger
   readonly metrics: Metrics
+  readonly onBootEvent?: ((event: BootEvent) => void) | undefined
   /** Called once, when the thread has ended, for whatever reason. */
   readonly onExit: (reason: string) => void
 }
@@ -56,6 +57,7 @@ export class RegistryThread {
       else if (message.type === 'metrics') {
         for (const change of message.changes) applyMetric(hooks.metrics, change)
       } else if (message.type === 'listening') resolve()
+      else if (message.type === 'boot') hooks.onBootEvent?.(message.event)
       else {
         reason = message.message
         reject(new StarlingError(knownCode(message.code), message.message, { hint: message.hint }))

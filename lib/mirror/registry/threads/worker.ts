@@ -113,6 +113,8 @@ async function main(data: RegistryWorkerData): Promise<void> {
 
   parentPort?.on('message', (message: ToWorker) => {
     if (message.type === 'credentials') plane.setCredentials(message.credentials)
+    else if (message.type === 'boot')
+      void plane.setBoot(message.listening, (event) => send({ type: 'boot', event }))
     else if (message.type === 'source') void setSource(message.source)
     else if (message.type === 'passing') plane.setPassing(new RecentBytes(message.passing, data.index))
     else if (message.type === 'collect-garbage') requestCollection()

@@ -3,6 +3,8 @@ import type { FlowState } from './plan/transfer-limiter.ts'
 
 /** Peers are hashed into this many cells. Peers that collide share a per-peer limit. */
 const cells = 1024
+/** The length of an array that `cellOf` indexes. */
+export const cellCount = 1 + cells
 
 /** Shared memory in which all threads count the uploads or downloads of a node. */
 export interface SharedFlowMemory {
@@ -77,7 +79,7 @@ function microseconds(milliseconds: number): bigint {
 }
 
 /** FNV-1a of the name, as the number of a cell. */
-function cellOf(peer: string): number {
+export function cellOf(peer: string): number {
   let hash = 0x811c9dc5
   for (let index = 0; index < peer.length; index++) {
     hash = Math.imul(hash ^ peer.charCodeAt(index), 0x01000193)

@@ -2,9 +2,15 @@ import type {
   BlobName,
   CandidatePeer,
   CorruptionEvidence,
-  TransferControl,
+  RegistryControl,
   TransferReport,
 } from '../../../base/core/lookup.ts'
+
+/** The calls that a transfer from peers makes to the control plane. */
+export type TransferControl = Pick<
+  RegistryControl,
+  'transferStarted' | 'progressed' | 'isLastSource' | 'transferred'
+>
 
 /** One attempt to fetch data from a peer. Reports its start and, exactly once, its end to the control plane. */
 export class TransferAttempt {

@@ -130,6 +130,13 @@ function bestRecentRate(samples: readonly RateSample[]): Pick<RateSample, 'bytes
   return best
 }
 
+/** The best rate in the recent past, or infinity if none was measured. It suits a decision that no trial can correct. */
+export function recentRate(samples: readonly RateSample[], nowMs: number): number {
+  const recent = samples.filter(({ endMs }) => nowMs - endMs < sourcePolicy.forgetMs)
+  const isKnown = recent.some(({ isMeasured }) => isMeasured)
+  return (isKnown && Math.max(...recent.map(trialRate))) || Number.POSITIVE_INFINITY
+}
+
 /**
  * The rate to expect from a registry. A low rate is confirmed only by a node other than the suspect, and only
  * until a leader clearly exceeds it.

@@ -130,6 +130,7 @@ export class RateService implements Service {
 
   /** Learns a holder's rates, and where it got the blob. */
   async askHolder(holder: PeerId, { registry, digest }: BlobName): Promise<BlobOrigin> {
+    if (holder === this.#self) return this.#options.originOf(registry, digest)
     return (await this.#ask(holder, { registry, digest })) ?? {}
   }
 

@@ -50,9 +50,12 @@ export class FlowSlot {
  */
 export class TransferLimiter {
   readonly #state: FlowState
+  readonly #share: number
   #limits: FlowConfig
 
-  constructor(limits: FlowConfig, state: FlowState) {
+  /** @param share the part of the slots up to which `take` succeeds */
+  constructor(limits: FlowConfig, state: FlowState, share = 1) {
+    this.#share = share
     this.#limits = limits
     this.#state = state
   }
@@ -62,13 +65,18 @@ export class TransferLimiter {
     this.#limits = limits
   }
 
+  /** The same counters, for requests that get a slot only while half of the slots are free. */
+  halved(): TransferLimiter {
+    return new TransferLimiter(this.#limits, this.#state, 0.5)
+  }
+
   /** Undefined if no slot is free. */
   take(peer: string): FlowSlot | undefined {
     const { atOnce, atOncePerPeer, bytesPerSecond, bytesPerSecondPerPeer } = this.#limits
     const { total, ofPeer } = this.#state.count(peer, 1)
     if (
-      total <= sustainableRequests(atOnce, bytesPerSecond) &&
-      ofPeer <= sustainableRequests(atOncePerPeer, bytesPerSecondPerPeer)
+      total <= Math.ceil(this.#share * sustainableRequests(atOnce, bytesPerSecond)) &&
+      ofPeer <= Math.ceil(this.#share * sustainableRequests(atOncePerPeer, bytesPerSecondPerPeer))
     ) {
       return new FlowSlot((change) => void this.#state.count(peer, change))
     }

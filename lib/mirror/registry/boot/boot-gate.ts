@@ -1,0 +1,178 @@
+import type { Socket } from 'node:net'
+import { setTimeout as delay } from 'node:timers/promises'
+import { plainHost } from '../../../base/core/host-rates.ts'
+import { type BlobName, progressIntervalMs } from '../../../base/core/lookup.ts'
+import { every } from '../../../base/system/ticker.ts'
+import { within } from '../../../base/system/within.ts'
+import { type Exchange, unavailable } from '../handlers/exchange.ts'
+import type { Needs } from '../handlers/services.ts'
+import { assumedRegistryRate, ConnectionDelay } from '../transfer/plan/boot-delay.ts'
+import { cellOf } from '../transfer/shared-flow.ts'
+
+/** A client that was sent to the registry stays there for this long, so that each of its pulls does not pay for the same finding. */
+const awayMs = 30_000
+/** Data in a socket's buffer cannot be recalled. So only this many responses run before they have shown that the link is fast. */
+const maxUnproven = 4
+const provenBytes = 4 * 2 ** 20
+/** For the same reason, a response hands over little data at a time. */
+const stepSizeBytes = 32 * 2 ** 10
+/** A request waits this long for the check of the registry. It is served meanwhile if that takes longer. */
+const checkWaitMs = 2000
+const retryMs = 20
+
+interface Connection {
+  readonly delay: ConnectionDelay
+  /** The rest of its pull comes from the registry. */
+  isSentAway: boolean
+}
+
+interface Upload {
+  readonly exchange: Exchange
+  readonly blob: BlobName
+  readonly connection: Connection
+  readonly address: string
+  isRunning: boolean
+  /** It goes to the registry whatever its own delay. */
+  isExcess: boolean
+  /** The result of `RegistryControl.rateForNewNode`, which is requested only if it matters. */
+  registryRate?: number
+  checking?: Promise<void>
+}
+
+/**
+ * Decides when a new node gets a blob, and sends it to the registry if this node is busy or slow. If the registry cannot serve the blob,
+ * the client waits instead. New nodes use only half of the upload slots, so that the rest remain for peers.
+ */
+export class BootGate {
+  readonly #services: Needs<'control' | 'uploads' | 'limits' | 'now'>
+  readonly #awayUntilMs: Float64Array
+  readonly #connections = new WeakMap<Socket, Connection>()
+  readonly #uploads = new Set<Upload>()
+  #stopTicks: (() => void) | undefined
+
+  /** @param awayUntilMs shared by all workers, and indexed by `cellOf` a client's address */
+  constructor(services: Needs<'control' | 'uploads' | 'limits' | 'now'>, awayUntilMs: Float64Array) {
+    this.#services = services
+    this.#awayUntilMs = awayUntilMs
+  }
+
+  /** Resolves when the blob may be sent. Returns false if the client has received a 503 instead. */
+  async admit(exchange: Exchange, blob: BlobName): Promise<boolean> {
+    const { out } = exchange
+    const { now, limits } = this.#services
+    const upload = this.#track(exchange, blob)
+    const deadlineMs = now() + limits.headersAfterMs
+    if (upload !== undefined && this.#mustLeave(upload, assumedRegistryRate)) {
+      await within(checkWaitMs, this.#check(upload)).catch(() => {})
+      this.#judge(upload)
+    }
+    while (upload !== undefined && !out.signal.aborted && now() < deadlineMs) {
+      if (this.#start(upload)) return true
+      await delay(retryMs)
+    }
+    exchange.fail(unavailable({ code: 'busy', text: 'this node has no upload slot for a new node' }))
+    return false
+  }
+
+  /** Undefined if the client has disconnected. */
+  #track(exchange: Exchange, blob: BlobName): Upload | undefined {
+    const { socket, signal } = exchange.out
+    if (socket === null || signal.aborted) return undefined
+    const { now } = this.#services
+    const connection = this.#connections.getOrInsertComputed(socket, () => ({
+      delay: new ConnectionDelay(),
+      isSentAway: false,
+    }))
+    connection.delay.requested(now())
+    const address = plainHost(socket.remoteAddress ?? '')
+    // A client resumes after a serving node has ended a slow response, and may reach any node then.
+    const isExcess = connection.isSentAway || exchange.offset > 0
+    const upload: Upload = { exchange, blob, connection, address, isRunning: false, isExcess }
+    this.#uploads.add(upload)
+    this.#stopTicks ??= every(progressIntervalMs, () => this.#tick())
+    exchange.out.onClose(() => this.#end(upload))
+    return upload
+  }
+
+  #start(upload: Upload): boolean {
+    const { uploads, now } = this.#services
+    const unproven = this.#running().filter(({ exchange }) => exchange.out.sentBytes < provenBytes)
+    if (unproven.length >= maxUnproven && upload.registryRate !== 0) return false
+    const { address, exchange, connection } = upload
+    const slot = uploads.halved().take(address)
+    if (slot === undefined) return false
+    exchange.out.slot = slot
+    exchange.out.pace = (bytes) => uploads.delayMs(address, bytes, now())
+    exchange.out.maxWriteBytes = stepSizeBytes
+    upload.isRunning = true
+    connection.delay.started(now())
+    return true
+  }
+
+  #tick(): void {
+    for (const upload of this.#uploads) this.#measure(upload)
+    for (const upload of this.#uploads) this.#judge(upload)
+  }
+
+  #measure({ exchange, connection, address }: Upload): void {
+    const running = this.#running()
+    const load = { total: running.length, ofClient: running.filter((one) => one.address === address).length }
+    connection.delay.progressed(exchange.out.sentBytes, load, this.#services.now())
+  }
+
+  #judge(upload: Upload): void {
+    if (!this.#uploads.has(upload) || !this.#mustLeave(upload, upload.registryRate ?? assumedRegistryRate))
+      return
+    if (upload.registryRate === undefined) void this.#check(upload).then(() => this.#judge(upload))
+    else this.#sendAway(upload)
+  }
+
+  #mustLeave(upload: Upload, registryRate: number): boolean {
+    const { connection, exchange, isExcess, isRunning } = upload
+    if (registryRate === 0) return false
+    if (isExcess || (!isRunning && this.#isAway(upload))) return true
+    const { headSent, expectedBytes, sentBytes } = exchange.out
+    // Before the headers, the size is unknown and no data has moved, so any remainder takes too long.
+    const remainingBytes = headSent ? expectedBytes - sentBytes : 1
+    return connection.delay.isTooLate(registryRate, remainingBytes, this.#running().length)
+  }
+
+  #sendAway(upload: Upload): void {
+    const { connection, exchange, address, isExcess, isRunning } = upload
+    if (!isExcess && !this.#isAway(upload)) this.#awayUntilMs[cellOf(address)] = this.#services.now() + awayMs
+    // If the link is too slow for the running responses, the waiting requests have no chance either.
+    if (isRunning && !isExcess && exchange.out.headSent)
+      for (const other of this.#uploads) other.isExcess ||= !other.isRunning
+    connection.isSentAway = true
+    this.#end(upload)
+    exchange.out.release()
+  }
+
+  #isAway({ address }: Upload): boolean {
+    return this.#services.now() < (this.#awayUntilMs[cellOf(address)] ?? 0)
+  }
+
+  /** Without a response from the main thread, the registry is the safer source. */
+  #check(upload: Upload): Promise<void> {
+    upload.checking ??= this.#services.control
+      .rateForNewNode(upload.blob)
+      .catch(() => assumedRegistryRate)
+      .then((rate) => {
+        upload.registryRate = Math.min(rate, assumedRegistryRate)
+      })
+    return upload.checking
+  }
+
+  #running(): Upload[] {
+    return [...this.#uploads].filter(({ isRunning }) => isRunning)
+  }
+
+  #end(upload: Upload): void {
+    if (!this.#uploads.has(upload)) return
+    this.#measure(upload)
+    this.#uploads.delete(upload)
+    if (this.#uploads.size > 0) return
+    this.#stopTicks?.()
+    this.#stopTicks = undefined
+  }
+}

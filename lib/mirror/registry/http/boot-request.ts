@@ -1,0 +1,54 @@
+import type { IncomingHttpHeaders } from 'node:http'
+import { type BootKeyKind, bootPaths } from '../../../base/core/boot-entry.ts'
+import type { OciFailure } from './oci-error.ts'
+import { parseRequest } from './request.ts'
+import { snapshotterRequestOf } from './snapshotter.ts'
+
+/** The only headers of a new node that have an effect. It cannot claim to be a peer, Starling itself or a second entry. */
+export function bootHeaders({
+  accept,
+  range,
+  'user-agent': userAgent,
+}: IncomingHttpHeaders): IncomingHttpHeaders {
+  return { accept, range, 'user-agent': userAgent }
+}
+
+const unsupported = (message: string): { failure: OciFailure } => ({
+  failure: { status: 404, code: 'UNSUPPORTED', reason: 'invalid-request', message },
+})
+
+/** Like `parseRequest`, for the boot entry, which serves only manifests and blobs. Of the query, only `ns` has an effect. */
+export function parseBootRequest(
+  method: string,
+  url: string,
+  headers: IncomingHttpHeaders,
+  boot: BootKeyKind,
+): ReturnType<typeof parseRequest> {
+  const [path = '', query] = url.split('?', 2)
+  if (!path.startsWith(`${bootPaths.first}/`))
+    return unsupported(`the boot entry has the path ${bootPaths.first}`)
+  const ns = new URLSearchParams([...new URLSearchParams(query)].filter(([key]) => key === 'ns'))
+  // A public-only key has the rights of a client without a certificate.
+  const parsed = parseRequest(method, `/v2${path.slice(bootPaths.first.length)}?${ns}`, {}, boot === 'public')
+  if ('failure' in parsed) return parsed
+  const { route, registry } = parsed.value
+  if (route.kind !== 'manifest' && route.kind !== 'blob')
+    return unsupported('the boot entry serves only manifests and blobs')
+  if (registry === undefined) return unsupported('the request names no registry in ns')
+  if (snapshotterRequestOf(parsed.value, headers) !== undefined)
+    return {
+      failure: {
+        ...unsupported('no container may depend on the boot entry').failure,
+        reason: 'lazy-declined',
+      },
+    }
+  return { value: { ...parsed.value, boot } }
+}
+
+/**
+ * The response to a new node in place of a failure. After 404 and 503, containerd tries its next host immediately. The message stays
+ * in the log, because it may describe the cluster.
+ */
+export function forNewNode({ status, code, reason }: OciFailure): OciFailure {
+  return { status: status >= 500 ? 503 : 404, code, reason, message: 'use the registry' }
+}

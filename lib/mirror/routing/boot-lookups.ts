@@ -1,0 +1,103 @@
+// The lookups for a new node's boot entry. The rules for access and tags are those of this node's own containerd, but a lookup leaves
+// no record of a pull, takes part in no flight, and applies no exception that depends on this node's pods.
+
+import {
+  type BlobName,
+  foundIn,
+  type LookupAnswer,
+  type LookupQuery,
+  type Miss,
+  miss,
+} from '../../base/core/lookup.ts'
+import { within } from '../../base/system/within.ts'
+import type { HeldImage } from '../access/verdict.ts'
+import { originalNamesIn } from '../tags/original-names.ts'
+import { createReferences, type ReferencesOptions, type Resolved } from '../tags/references.ts'
+import { findInOtherRegistries, type OtherRegistriesOptions } from './other-registries.ts'
+import type { SourceSelector } from './source-selector.ts'
+
+/** A lookup that takes longer is waiting for the registry, so the peers begin to test that too. */
+const headStartMs = 500
+/** The longest wait for a decision, except in a confirmed outage. It is shorter than a worker's timeout. */
+const decisionMs = 4_500
+
+export interface BootLookupOptions extends ReferencesOptions, Pick<OtherRegistriesOptions, 'membership'> {
+  readonly selector: SourceSelector
+  /** Whether the registry is down for this node and for a peer. Never rejects. */
+  readonly confirmOutage?: (image: HeldImage) => Promise<boolean>
+}
+
+export function createBootLookup(options: BootLookupOptions) {
+  const { catalog, access, selector, tagSource } = options
+  const { builds, resolver } = options.tags
+  const originalsOf = originalNamesIn(catalog, options.tagRules)
+  const { begin } = createReferences({
+    ...options,
+    tags: { builds, resolver: { begin: (name, request) => resolver.begin(name, request), record() {} } },
+    tagSource: { whyRegistry: (known) => tagSource.whyRegistry({ ...known, isForOtherNode: true }) },
+  })
+
+  async function resolve(registry: string, query: LookupQuery): Promise<Resolved | Miss> {
+    const reference = begin(registry, query)
+    return (await reference.leftToUpstream()) ?? reference.resolve()
+  }
+
+  async function isOutage(registry: string, { target }: LookupQuery): Promise<boolean> {
+    const [repository] = originalsOf(registry, target.repository)
+    if (target.kind !== 'tag' || repository === undefined) return false
+    const [digest] = builds.held({ registry, repository, tag: target.tag })
+    const image = digest && { registry, repository, reference: target.tag, digest }
+    return image !== undefined && (await options.confirmOutage?.(image)) === true
+  }
+
+  /**
+   * The new node may reach a registry that this node cannot, and its pods may have credentials for one that refuses Starling. So the
+   * cluster's build replaces an unchecked tag only in an outage that a peer confirms, and only such an outage justifies a long wait.
+   */
+  async function resolveInTime(registry: string, query: LookupQuery): Promise<Resolved | Miss> {
+    const resolving = resolve(registry, query)
+    const upTo = (timeoutMs: number) => within(timeoutMs, resolving).catch(() => undefined)
+    let resolved = await upTo(headStartMs)
+    const outage = resolved === undefined ? isOutage(registry, query) : undefined
+    resolved ??= await upTo(decisionMs - headStartMs)
+    if (resolved === undefined && (await outage)) resolved = await resolving
+    if (resolved === undefined)
+      return miss(registry, 'upstream-decides', `${registry} responds too slowly to this node`)
+    if ('miss' in resolved) return resolved
+    const isFresh = query.target.kind === 'tag' && options.tagRules(registry).resolve === 'fresh'
+    const needsOutage = resolved.unchecked !== undefined || isFresh
+    return !needsOutage || (await (outage ?? isOutage(registry, query)))
+      ? resolved
+      : miss(
+          registry,
+          'upstream-decides',
+          `the tag was not checked, and no outage of ${registry} is confirmed`,
+        )
+  }
+
+  /** Only complete copies serve a new node. */
+  function findCopies(blob: BlobName, query: LookupQuery) {
+    const { registry, repository, digest } = blob
+    const { candidates, holders } = selector.candidatesFor(registry, digest, repository)
+    if (catalog.hasLocal(registry, digest) && access.canServe(blob, query))
+      return foundIn('store', blob, candidates, holders)
+    if (candidates.length > 0) return foundIn('holders', blob, candidates, holders)
+    const elsewhere = query.target.kind === 'digest' ? findInOtherRegistries(blob, options) : undefined
+    return elsewhere ?? miss(registry, 'no-holder', `no usable node holds ${digest} of ${registry}`)
+  }
+
+  return async function lookUpForNewNode(registry: string, query: LookupQuery): Promise<LookupAnswer> {
+    const resolved = await resolveInTime(registry, query)
+    if ('miss' in resolved) return resolved
+    const { digest, unchecked, head } = resolved
+    const blob = { registry, repository: query.target.repository, digest }
+    const found = await selector.withoutAvoided(blob, findCopies(blob, query), 'head')
+    if (!found.found) return found
+    return {
+      ...found,
+      ...(access.guards(registry) && found.source !== 'store' && { guarded: true }),
+      ...(head !== undefined && { head }),
+      ...(unchecked !== undefined && { unchecked }),
+    }
+  }
+}
