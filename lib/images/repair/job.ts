@@ -2,12 +2,13 @@ import { setTimeout as delay } from 'node:timers/promises'
 import type { RepairStore } from '../../adapters/stores/containerd/layer-repair.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
-import { isInCluster } from '../../base/core/cluster.ts'
+import { type CatalogService, isInCluster } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { sourceLabel } from '../../base/core/image-labels.ts'
 import {
   bytesOf,
+  type LayerSurvey,
   type MissingLayer,
   type RepairFailure,
   type RepairProgress,
@@ -22,13 +23,17 @@ import { findBuild, lackedBlobs, type StoredBuild, type SurveySources, surveyBui
 const pollMs = 200
 /** The time within which the catalog learns of a stored blob. */
 const announcedMs = 15_000
+/** The time within which a restarted network lists its images. */
+const restartMs = 60_000
 
 const registryDown = (registry: string): RepairFailure => ({
   code: 'REGISTRY_DOWN',
   detail: `${registry} is unavailable`,
 })
 
-export interface RepairJobOptions extends SurveySources {
+export interface RepairJobOptions {
+  /** A reload can replace the network at any time. Undefined until the new one has listed its images. */
+  readonly current: () => Omit<SurveySources, 'store'> | undefined
   readonly store: SurveySources['store'] & Pick<RepairStore, 'write'>
   /** See `LayerReferences.retain`. */
   readonly retain: (manifest: Digest) => Promise<void>
@@ -62,12 +67,12 @@ export class RepairJob {
   }
 
   async #run(target: RepairTarget, arrived: readonly Digest[]): Promise<RepairFailure | undefined> {
-    const { carriers, claim, retain, network } = this.#options
+    const { carriers, claim, retain } = this.#options
     const build = await findBuild(target, this.#options)
     if (build === undefined) return { code: 'NODE_FAILED', detail: 'the node no longer has the image' }
     const { registry } = build.reference
     await this.#awaitOthers(build, arrived)
-    const survey = await surveyBuild(build, this.#options, this.#ended.signal)
+    const survey = await this.#survey(build)
     if (survey.state === 'complete') return undefined
     if (survey.state !== 'incomplete')
       return { code: 'NOT_SHARED', detail: 'the node does not share the image' }
@@ -90,9 +95,31 @@ export class RepairJob {
       // Containerd 1.6 fails such a pull after the downloads, so only the stored blobs count.
       await this.#until(() => this.#hasAllLayers())
     }
-    const isOffered = () => this.#restored.every(({ digest }) => network.catalog.hasLocal(registry, digest))
+    const isOffered = async () => {
+      const { catalog } = (await this.#sources()).network
+      return this.#restored.every(({ digest }) => catalog.hasLocal(registry, digest))
+    }
     await this.#until(isOffered, announcedMs)
     return undefined
+  }
+
+  /** Waits while the network restarts. Do not keep the result across a wait. */
+  async #sources(): Promise<SurveySources> {
+    const { current, store } = this.#options
+    await this.#until(() => current() !== undefined, restartMs)
+    const sources = current()
+    if (sources === undefined) throw new Error('the node has stopped sharing images')
+    return { ...sources, store }
+  }
+
+  /** A stopped network finds no holder, so a survey that a restart has interrupted is repeated. */
+  async #survey(build: StoredBuild): Promise<LayerSurvey> {
+    for (;;) {
+      const sources = await this.#sources()
+      const surveying = surveyBuild(build, sources, this.#ended.signal)
+      await surveying.catch(() => {})
+      if (this.#options.current()?.network === sources.network) return surveying
+    }
   }
 
   /** A carrier's pull would wait for containerd's timeouts, and the kubelet's other pulls behind it. */
@@ -103,20 +130,25 @@ export class RepairJob {
 
   /** Waits for the layers that other downloads have brought, or are bringing. */
   async #awaitOthers({ reference: { registry }, blobs }: StoredBuild, arrived: readonly Digest[]) {
-    const { catalog } = this.#options.network
     const lacked = (await lackedBlobs(blobs, this.#options)).map(({ digest }) => digest)
-    const unheld = () => lacked.filter((digest) => !isInCluster(catalog, registry, digest))
-    await this.#until(() => !unheld().some((digest) => arrived.includes(digest)), announcedMs)
-    await this.#until(() =>
-      unheld()
-        .map((digest) => claimMark(registry, digest))
-        .every(({ repository, text }) => catalog.markValues(registry, repository)(text).length === 0),
+    const isHeldOr = (isFree: (digest: Digest, catalog: CatalogService) => boolean) => async () => {
+      const { catalog } = (await this.#sources()).network
+      return lacked.every((digest) => isInCluster(catalog, registry, digest) || isFree(digest, catalog))
+    }
+    const isUnclaimed = (digest: Digest, catalog: CatalogService) => {
+      const { repository, text } = claimMark(registry, digest)
+      return catalog.markValues(registry, repository)(text).length === 0
+    }
+    await this.#until(
+      isHeldOr((digest) => !arrived.includes(digest)),
+      announcedMs,
     )
+    await this.#until(isHeldOr(isUnclaimed))
   }
 
   /** Returns false if no peer has delivered the layer. */
   async #copy({ reference }: StoredBuild, { digest, sizeBytes }: MissingLayer): Promise<boolean> {
-    const { config, store } = this.#options
+    const { config } = await this.#sources()
     using peers = await openBackgroundReader(
       config,
       reference,
@@ -125,7 +157,7 @@ export class RepairJob {
     )
     const chunks = this.#counted(peers.read('blobs', digest, sizeBytes))
     try {
-      await store.write(digest, chunks, Object.fromEntries([sourceLabel(reference)]))
+      await this.#options.store.write(digest, chunks, Object.fromEntries([sourceLabel(reference)]))
       return true
     } catch (error) {
       if (error instanceof StarlingError && error.code === 'NOT_FOUND') return false
@@ -161,8 +193,8 @@ export class RepairJob {
   /** Waits until a phase has ended, or for the timeout. */
   async wait(phase: RepairProgress['phase'], timeoutMs: number): Promise<RepairProgress> {
     await this.#until(() => this.#phase !== phase, timeoutMs).catch(() => {})
-    const reader = this.#options.network.store.reader()
-    const downloads = (await reader.listGrowing?.().finally(() => reader.close())) ?? []
+    const reader = this.#options.current()?.network.store.reader()
+    const downloads = (await reader?.listGrowing?.().finally(() => reader.close())) ?? []
     const own = downloads.filter(({ digest }) => this.#pull?.awaited.some((one) => one.digest === digest))
     return this.#progress(own.reduce((sum, { reachedBytes }) => sum + reachedBytes, this.#copiedBytes))
   }

@@ -28,6 +28,24 @@ const abandonedAfterMs = 120_000
 const maxJobs = 4
 const concurrentSurveys = 4
 
+/** The store operations of one job or request. Disposing it closes its connections. */
+export type JobStore = RepairJobOptions['store'] & Pick<RepairStore, 'removeNames'> & Disposable
+
+/** Containerd, given its socket. */
+export interface RepairAdapters {
+  openStore(socket: string): JobStore
+  /** See `LayerReferences.retain`. */
+  retain(socket: string, manifest: Digest): Promise<void>
+}
+
+const containerd: RepairAdapters = {
+  openStore: (socket) => new RepairStore(socket),
+  async retain(socket, manifest) {
+    using references = new LayerReferences(socket)
+    await references.retain(manifest)
+  },
+}
+
 export interface RepairJobsOptions {
   readonly config: () => NodeConfig
   readonly network: () => PeerNetwork | undefined
@@ -39,8 +57,8 @@ export interface RepairJobsOptions {
 
 interface Running {
   readonly job: RepairJob
-  readonly store: RepairStore
-  readonly expiry: NodeJS.Timeout
+  readonly store: JobStore
+  expiry?: NodeJS.Timeout
   claims: readonly CatalogMark[]
 }
 
@@ -58,8 +76,13 @@ export class RepairJobs {
   readonly #options: RepairJobsOptions
   readonly #running = new Map<string, Running>()
 
-  constructor(options: RepairJobsOptions) {
+  readonly #adapters: RepairAdapters
+  /** The network that has the claims. A new one starts without any marks. */
+  #claimedIn: WeakRef<PeerNetwork> | undefined
+
+  constructor(options: RepairJobsOptions, adapters = containerd) {
     this.#options = options
+    this.#adapters = adapters
   }
 
   /** @throws StarlingError USAGE, NOT_FOUND, STORE_UNAVAILABLE */
@@ -78,7 +101,9 @@ export class RepairJobs {
     const running = this.#running.get(id)
     if (running === undefined)
       throw new StarlingError('NOT_FOUND', 'the repair has ended, for example because Starling has restarted')
-    running.expiry.refresh()
+    clearTimeout(running.expiry)
+    running.expiry = setTimeout(() => void this.#end(id), abandonedAfterMs).unref()
+    if (this.#options.network() !== this.#claimedIn?.deref()) this.#announceClaims()
     return running.job.wait(phase === 'carrier' ? phase : 'preparing', waitMs)
   }
 
@@ -88,15 +113,19 @@ export class RepairJobs {
     throw new StarlingError('USAGE', "the node does not share the images of containerd's namespace k8s.io")
   }
 
-  #sources() {
+  #current() {
     const network = this.#options.network()
-    if (!network?.hasInventory())
-      throw new StarlingError('USAGE', 'the node mirrors no registry, or has not listed its images yet')
-    return { config: this.#options.config(), network }
+    return network?.hasInventory() ? { config: this.#options.config(), network } : undefined
+  }
+
+  #sources() {
+    const sources = this.#current()
+    if (sources !== undefined) return sources
+    throw new StarlingError('USAGE', 'the node mirrors no registry, or has not listed its images yet')
   }
 
   async #survey(targets: readonly RepairTarget[]): Promise<LayerSurvey[]> {
-    using store = new RepairStore(this.#socket())
+    using store = this.#adapters.openStore(this.#socket())
     const sources = { store, ...this.#sources() }
     const surveys: LayerSurvey[] = []
     await forEachBounded(targets.entries(), concurrentSurveys, async ([index, target]) => {
@@ -108,29 +137,29 @@ export class RepairJobs {
   #start(id: string, target: RepairTarget, restored: readonly Digest[]): void {
     if (this.#running.size >= maxJobs)
       throw new StarlingError('USAGE', `${maxJobs} other repairs are running on the node; try again later`)
-    const [socket, sources] = [this.#socket(), this.#sources()]
-    const store = new RepairStore(socket)
+    const socket = this.#socket()
+    // A job waits for a network that restarts, but it does not start without one.
+    this.#sources()
+    const store = this.#adapters.openStore(socket)
     const job = new RepairJob(target, restored, {
       ...this.#options,
-      ...sources,
+      current: () => this.#current(),
       store,
-      async retain(manifest) {
-        using references = new LayerReferences(socket)
-        await references.retain(manifest)
-      },
+      retain: (manifest) => this.#adapters.retain(socket, manifest),
       claim: (registry, layers) => {
         running.claims = layers.map((digest) => claimMark(registry, digest, repairClaim))
         this.#announceClaims()
       },
     })
-    const expiry = setTimeout(() => void this.#end(id), abandonedAfterMs).unref()
-    const running: Running = { job, store, expiry, claims: [] }
+    const running: Running = { job, store, claims: [] }
     this.#running.set(id, running)
   }
 
   #announceClaims(): void {
     const claims = [...this.#running.values()].flatMap((one) => one.claims)
-    this.#options.network()?.catalog.setMarks(claims, 'repair-claims')
+    const network = this.#options.network()
+    network?.catalog.setMarks(claims, 'repair-claims')
+    this.#claimedIn = network && new WeakRef(network)
   }
 
   /** Never rejects. */
@@ -149,7 +178,7 @@ export class RepairJobs {
   /** Removes the carriers that containerd has stored after their end, or before a restart. Never rejects. */
   async removeLeftovers(): Promise<void> {
     try {
-      using store = new RepairStore(this.#socket())
+      using store = this.#adapters.openStore(this.#socket())
       await store.removeNames(this.#options.carriers.leftovers())
     } catch (error) {
       this.#failed(error)
