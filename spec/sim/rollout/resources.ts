@@ -78,6 +78,6 @@ export function virtualScheduler(time: VirtualTime, process: Process, cpu: Cpu):
     },
     sleep: (delayMs, signal) => time.sleep(delayMs, process).then(() => signal.throwIfAborted()),
     watchLoad: () => ({ sinceLast: () => Number(cpu.backlogMs(time.nowMs) > 0) }),
-    times: () => cpu.times(time.nowMs),
+    watchTimes: () => ({ read: () => cpu.times(time.nowMs), stop() {} }),
   }
 }

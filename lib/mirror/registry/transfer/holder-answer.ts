@@ -23,6 +23,7 @@ export class HolderAnswer {
   readonly #abort = new AbortController()
   readonly #cancel = (): void => this.#abort.abort(ended)
   readonly #stopTicks: () => void
+  readonly #times: ReturnType<RunningDeps['scheduler']['watchTimes']>
   #slot: FlowSlot | undefined
   #body: PeerBody | undefined
   #sizeBytes: number | undefined
@@ -47,7 +48,8 @@ export class HolderAnswer {
     const { now, scheduler, limits } = deps
     const parentTimeoutMs = job.parents?.has(holder.peer.peerId) ? job.parents.timeoutMs : undefined
     const terms = { stallTimeoutMs: limits.stallTimeoutMs, roundTripMs: holder.roundTripMs, parentTimeoutMs }
-    this.#state = new RequestState(terms, now(), scheduler.times())
+    this.#times = scheduler.watchTimes()
+    this.#state = new RequestState(terms, now(), this.#times.read())
     // Without a decision, the request stays with its peer.
     this.#stopTicks = scheduler.every(progressIntervalMs, () => {
       if (this.#state.isReportDue(now())) this.#tick().catch(() => {})
@@ -136,6 +138,7 @@ export class HolderAnswer {
 
   #free(): void {
     this.#stopTicks()
+    this.#times.stop()
     this.#slot?.free()
     this.#body?.end()
     this.#job.signal.removeEventListener('abort', this.#cancel)
@@ -176,8 +179,7 @@ export class HolderAnswer {
   }
 
   #takeMeasurements(): NonNullable<TransferReport['rest']> {
-    const { now, scheduler } = this.#deps
-    return { digest: this.#job.digest, ...this.#state.measure(now(), scheduler.times()) }
+    return { digest: this.#job.digest, ...this.#state.measure(this.#deps.now(), this.#times.read()) }
   }
 
   async #askLoad(): Promise<void> {

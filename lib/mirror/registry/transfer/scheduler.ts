@@ -4,6 +4,9 @@ import { every } from '../../../base/system/ticker.ts'
 import type { WorkerTimes } from './plan/request-state.ts'
 import { ThreadLoad } from './thread-load.ts'
 
+/** The wait for a CPU comes from a synchronous read of /proc, so it is measured only once a request has lasted this long. */
+const lastingMs = 25
+
 /** The thread that runs a transfer: its timers and its load. */
 export interface Scheduler {
   /** Pending I/O is processed first, so a busy event loop causes no false timeout. Returns a function that cancels it. */
@@ -13,7 +16,8 @@ export interface Scheduler {
   /** Rejects if the signal aborts. */
   sleep(delayMs: number, signal: AbortSignal): Promise<void>
   watchLoad(): Pick<ThreadLoad, 'sinceLast'>
-  times(): WorkerTimes
+  /** Measures the thread's time during one request. */
+  watchTimes(): { read(): WorkerTimes; stop(): void }
 }
 
 export const threadScheduler: Scheduler = {
@@ -28,5 +32,17 @@ export const threadScheduler: Scheduler = {
   every,
   sleep: (delayMs, signal) => delay(delayMs, undefined, { signal }),
   watchLoad: () => new ThreadLoad(),
-  times: () => ({ activeMs: performance.eventLoopUtilization().active, cpuWaitMs: cpuWaitMs() }),
+  watchTimes() {
+    let startMs: number | undefined
+    const timer = setTimeout(() => {
+      startMs = cpuWaitMs()
+    }, lastingMs)
+    return {
+      read: () => ({
+        activeMs: performance.eventLoopUtilization().active,
+        cpuWaitMs: startMs === undefined ? 0 : cpuWaitMs() - startMs,
+      }),
+      stop: () => clearTimeout(timer),
+    }
+  },
 }
