@@ -1,4 +1,4 @@
-import { type TagCheckOptions, tagCheckMs } from '../../adapters/upstream/tag-check.ts'
+import { stallMs, type TagCheckOptions, tagCheckMs } from '../../adapters/upstream/tag-check.ts'
 import type { TagName } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { MirrorEntry } from '../../base/core/lookup.ts'
@@ -143,9 +143,13 @@ export class TagResolver {
     startCheck: () => Promise<TagCheck>,
   ): Promise<ResolvedTag> {
     const { builds, olderImports } = this.#options
-    // The manifests are read during the check, so that an outage adds no second wait, and a confirmed tag needs no holder.
-    const choosing = builds.choose(name, { platform, only })
-    const early = entry === 'second' || builds.imports(name).length > 0 ? await choosing : undefined
+    // The choice reads manifests and configurations from peers. If the registry confirms the tag, only containerd needs them.
+    let choosing: Promise<ClusterBuild> | undefined
+    const choose = () => {
+      choosing ??= builds.choose(name, { platform, only })
+      return choosing
+    }
+    const early = entry === 'second' || builds.imports(name).length > 0 ? await choose() : undefined
     const held = only.length === 0 ? only : builds.held(name)
     let facts: TagFacts = {
       held,
@@ -156,16 +160,18 @@ export class TagResolver {
     }
     if (decideTag(name.registry, facts).basis === 'registry') {
       const [older, lastPull] = [olderImports(name), this.#lastPull(name, entry, startCheck())]
+      // A stalled check may end in an outage, to which the choice must add no second wait.
+      within(stallMs, startCheck()).catch(choose)
       const check = await startCheck()
       const isUnchanged = check.state === 'served' && held.includes(check.digest)
       const imported = isUnchanged || check.state === 'no-upstream' ? [] : await older
       // The age of an older node's import is unknown, so any pulled build leaves the decision to the registry.
       const isImport =
-        held.every((digest) => imported.includes(digest)) && (await choosing).digest !== undefined
+        held.every((digest) => imported.includes(digest)) && (await choose()).digest !== undefined
       const hasPage = this.#options.hasPage?.(name.registry, check) === true
       const needsBasis =
         hasPage || (await lastPull).hasDownloadFailed || (entry !== 'first' && check.state !== 'served')
-      const publicBy = needsBasis ? this.#publicBy(name, (await choosing).digest) : undefined
+      const publicBy = needsBasis ? this.#publicBy(name, (await choose()).digest) : undefined
       facts = { ...facts, check, isImport, publicBy, hasPage, ...(await lastPull) }
     }
     if (entry !== undefined && !isPassive && decideTag(name.registry, facts).basis === 'unchecked') {
@@ -179,7 +185,7 @@ export class TagResolver {
     const decision = { check: facts.check, ...decideTag(name.registry, facts) }
     return decision.basis === 'registry' || 'digest' in decision
       ? decision
-      : { build: await choosing, ...decision }
+      : { build: await choose(), ...decision }
   }
 
   /** Call it only if the cluster would otherwise resolve the tag. */

@@ -16,6 +16,16 @@ describe('resolveTags: current', () => {
     assert.deepEqual(await node.pull(), ['moved', b])
   })
 
+  it('reads a manifest only if the cluster resolves the tag', async () => {
+    const { state, start } = createCluster()
+    await start(0, { digest: a, origin: 'pulled' })
+    const node = await start(1)
+    state.registry = serves(a)
+    assert.deepEqual([await node.pull(), state.reads], [['unchanged', a], 0])
+    state.registry = down
+    assert.deepEqual([await node.pull(), state.reads], [['unchecked', a], 2])
+  })
+
   it('announces nothing new for a tag that has not moved', async () => {
     const { state, start, announced } = createCluster()
     const [first, second] = [await start(0), await start(1)]

@@ -40,7 +40,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
   const saved = new Map<number, SavedNotes>()
   const created = new Map<Digest, string>()
   const architectures = new Map<Digest, string>()
-  const state = { registry: down as TagCheck, checks: 0, wallMs: 1e12, carriesGrants: true }
+  const state = { registry: down as TagCheck, checks: 0, reads: 0, wallMs: 1e12, carriesGrants: true }
 
   async function start(
     index: number,
@@ -86,8 +86,9 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
       membership: fakeMembership([]),
       machine: { os: 'linux', architecture: 'amd64', variant: undefined },
       // Each document serves as its own config.
-      read: async ({ digest }) =>
-        Buffer.from(
+      async read({ digest }) {
+        state.reads += 1
+        return Buffer.from(
           JSON.stringify({
             schemaVersion: 2,
             layers: [],
@@ -96,7 +97,8 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
             os: 'linux',
             architecture: architectures.get(digest),
           }),
-        ),
+        )
+      },
     })
     const tags = new TagResolver({
       builds: new ClusterBuilds({
