@@ -78,7 +78,7 @@ export function createOutages(
     check: ({ registry, repository, reference: tag }) =>
       upstream.checkTag(
         { registry, repository, tag },
-        { stopsAtLogin: true, pull: { hasSecondEntry: true } },
+        { stopsAtLogin: true, findsPages: true, pull: { hasSecondEntry: true } },
       ),
     fails: async (image) => (await images.witnesses.check(image, 'patient')) === 'down',
     hasJustRefused: (image) => attempts.refusalOf(image) !== undefined,

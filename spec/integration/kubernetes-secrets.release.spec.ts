@@ -4,7 +4,7 @@ import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
-import { type KubeCluster, registryName, startKubernetes } from '../support/kube/cluster.ts'
+import { type KubeCluster, refusePod, registryName, startKubernetes } from '../support/kube/cluster.ts'
 import { importImage, nodeImage, nodeReference, sleepingImage } from '../support/kube/images.ts'
 import { standardLayout } from '../support/kube/layouts.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
@@ -18,8 +18,16 @@ const releases = (await containerdReleases()).filter(({ skip }) => skip === fals
 const waiting = { timeoutMs: 180_000, intervalMs: 1000 }
 const port = 5446
 const host = `${registryName}:${port}`
+/** Its hosts.toml ends with a web site, as Kubespray and MicroK8s write it for Docker Hub. */
+const hubHost = `${registryName}:${port + 1}`
+const hubHosts = `server = "https://${host}/site"\n[host."https://${hubHost}"]\ncapabilities = ["pull", "resolve"]\n`
 const bearer = { scheme: 'Bearer', refusal: 401 } as const
-type SecretName = keyof typeof secrets
+const allSecrets = {
+  ...secrets,
+  'expired-2': { ...secrets.expired, password: 'older' },
+  'foreign-2': { ...secrets.foreign, email: 'another' },
+}
+type SecretName = keyof typeof allSecrets
 
 for (const { series, binDir } of releases.filter((one) => one.series === '1.7' || one === releases.at(-1)))
   describe(`a kubelet that tries several credentials in turn, with containerd ${series}`, {
@@ -28,11 +36,15 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
     const undo = new AsyncDisposableStack()
     let cluster: KubeCluster
     let front: LoginRegistry
+    let hub: LoginRegistry
     let shell: Shell
     let podCount = 0
 
     const apply = (kind: string, name: string, rest: object) =>
       cluster.control.apply(JSON.stringify({ apiVersion: 'v1', kind, metadata: { name }, ...rest }))
+
+    const imageOf = (repository: string) =>
+      `${repository.startsWith('hub/') ? hubHost : host}/${repository}:1`
 
     /** Resolves to the build that a new pod runs, and the number of its failed pulls. */
     async function run(node: number, repository: string, ...names: SecretName[]) {
@@ -42,7 +54,7 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
         hostNetwork: true,
         terminationGracePeriodSeconds: 0,
         imagePullSecrets: names.map((secret) => ({ name: secret })),
-        containers: [{ name: 'app', image: `${host}/${repository}:1`, imagePullPolicy: 'Always' }],
+        containers: [{ name: 'app', image: imageOf(repository), imagePullPolicy: 'Always' }],
       }
       await apply('Pod', name, { spec })
       const { get } = cluster.control
@@ -68,8 +80,21 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
 
     async function push(repository: string, seed: string): Promise<string> {
       const image = await sleepingImage(`${repository} ${seed}`)
-      front.push(repository, image)
+      for (const registry of [front, hub]) registry.push(repository, image)
       return image.root.digest
+    }
+
+    /** Waits until the second node knows why a build can start without its registry. */
+    async function isListed(build: string, reason: string): Promise<void> {
+      await eventually(
+        async () => {
+          const images: ImageView[] = JSON.parse(
+            await shell(`kubectl starling images --node ${cluster.machines[1]?.name} --output json`),
+          )
+          return images.find(({ digest }) => digest === build)?.withoutRegistry?.reason.startsWith(reason)
+        },
+        { ...waiting, intervalMs: 3000 },
+      )
     }
 
     /** The cluster holds an old build that any pod may pull. The tag then moves, and the repository gets these rules. */
@@ -80,15 +105,7 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       })
       const old = await push(repository, 'old')
       await run(0, repository, 'valid')
-      await eventually(
-        async () => {
-          const images: ImageView[] = JSON.parse(
-            await shell(`kubectl starling images --node ${cluster.machines[1]?.name} --output json`),
-          )
-          return images.find(({ digest }) => digest === old)?.withoutRegistry?.reason.startsWith('public')
-        },
-        { ...waiting, intervalMs: 3000 },
-      )
+      await isListed(old, 'public')
       front.rules.set(repository, rules)
       return { old, current: await push(repository, 'new') }
     }
@@ -100,13 +117,20 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       cluster = undo.use(await startKubernetes({ ...programs, kubelet }, 2, { ...standardLayout, binDir }))
       shell = await openWorkstation(cluster, programs)
       const address = cluster.registry.host.replace(/:\d+$/, '')
-      front = undo.use(await startLoginRegistry(await cluster.issueCertificate('login'), address, port))
+      const tls = await cluster.issueCertificate('login')
+      front = undo.use(await startLoginRegistry(tls, address, port))
+      hub = undo.use(await startLoginRegistry(tls, address, port + 1))
+      const write = 'mkdir -p "$0" && printf %s "$1" >"$0/hosts.toml"'
+      for (const node of cluster.machines)
+        await node.type('sh', '-c', write, `${standardLayout.configDir}/certs.d/${hubHost}`, hubHosts)
       await importImage(cluster.machines, nodeReference, await nodeImage())
       for (const node of cluster.machines)
         await node.type('sh', '-c', 'cat "$SSL_CERT_FILE" >>/etc/ssl/certs/ca-certificates.crt')
       await shell(`kubectl starling install --yes --set 'public.repositories={${host}/listed}'`)
-      for (const [name, login] of Object.entries(secrets)) {
-        const stringData = { '.dockerconfigjson': JSON.stringify({ auths: { [host]: login } }) }
+      for (const [name, login] of Object.entries(allSecrets)) {
+        const stringData = {
+          '.dockerconfigjson': JSON.stringify({ auths: { [host]: login, [hubHost]: login } }),
+        }
         await apply('Secret', name, { type: 'kubernetes.io/dockerconfigjson', stringData })
       }
       // The registry gets its own hosts.toml, with the second entry, once it is in use.
@@ -150,5 +174,53 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       await elapse(10_000, "the kubelet's back-off")
       assert.deepEqual(await run(1, 'listed/mixed', 'expired', 'valid'), { build: current, backOffs: 0 })
       await anonymous
+    })
+
+    /** Runs a private image, and waits until its namespace may start it in an outage. */
+    async function hasRun(repository: string, ...names: SecretName[]): Promise<string> {
+      for (const registry of [front, hub]) registry.rules.set(repository, { ...bearer, admits: 'valid' })
+      const build = await push(repository, 'only')
+      await run(0, repository, ...names)
+      await isListed(build, 'namespaces')
+      return build
+    }
+
+    it("four refused secrets cost Starling's checks once", async () => {
+      const names = ['expired', 'foreign', 'expired-2', 'foreign-2', 'valid'] as const
+      const build = await hasRun('team/five', ...names)
+      front.rules.set('team/five', { ...bearer, admits: 'valid', latencyMs: 300 })
+      // The node that holds the image requests it no more in the background.
+      front.ownRequests.clear()
+      assert.deepEqual(await run(0, 'team/five', ...names), { build, backOffs: 0 })
+      // Each check takes three requests. The first attempt has one for an outage, which a peer repeats, and one for the cause.
+      const requests = front.ownRequests.get('team/five') ?? 0
+      assert.ok(requests <= 2 + 3 * 3, `${requests} requests`)
+    })
+
+    it('a private image starts if its registry responds 503 and a web site follows it, but not after a refusal', async () => {
+      const build = await hasRun('hub/app', 'valid')
+      for (const [failsAt, latencyMs] of [
+        ['challenge', 0],
+        ['challenge', 1200],
+        ['token', 0],
+        ['content', 0],
+      ] as const) {
+        hub.rules.set('hub/app', { ...bearer, admits: 'valid', failsAt, latencyMs })
+        const pods = await Promise.all([0, 1].map((node) => run(node, 'hub/app', 'valid')))
+        assert.deepEqual(pods, Array(2).fill({ build, backOffs: 0 }), `${failsAt} ${latencyMs}`)
+      }
+      for (const refusal of [401, 403, 404]) {
+        hub.rules.set('hub/app', { ...bearer, admits: 'none', refusal })
+        const image = imageOf('hub/app')
+        const spec = {
+          imagePullSecrets: [{ name: 'valid' }],
+          containers: [{ name: 'app', image, imagePullPolicy: 'Always' }],
+        }
+        await refusePod(cluster, `refused-${refusal}`, {
+          image,
+          on: cluster.machines[1] ?? assert.fail(),
+          spec,
+        })
+      }
     })
   })

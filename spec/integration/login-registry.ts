@@ -24,6 +24,8 @@ export interface RepositoryRules {
   /** Replaces the response to an admitted client's GET of a manifest, unless it has the valid secret. */
   readonly quota?: number
   readonly latencyMs?: number
+  /** The first step that responds 503. */
+  readonly failsAt?: 'challenge' | 'token' | 'content'
 }
 
 type User = keyof typeof secrets | 'anonymous'
@@ -60,7 +62,14 @@ export async function startLoginRegistry(
         .end('<html>\n')
     const [, repository = '', kind, reference] =
       /^\/v2\/(.+)\/(manifests|blobs|token)\/([^?]*)/.exec(url) ?? []
-    const { scheme = 'Bearer', admits, refusal = 401, quota, latencyMs = 0 } = rules.get(repository) ?? {}
+    const {
+      scheme = 'Bearer',
+      admits,
+      refusal = 401,
+      quota,
+      failsAt,
+      latencyMs = 0,
+    } = rules.get(repository) ?? {}
     const user = await loginOf(request)
     if (headers['user-agent']?.startsWith('starling'))
       ownRequests.set(repository, (ownRequests.get(repository) ?? 0) + 1)
@@ -71,10 +80,12 @@ export async function startLoginRegistry(
       if (status === 401) response.setHeader('www-authenticate', `${scheme} realm="${realm}",service="lab"`)
       response.writeHead(status, { 'content-length': 0 }).end()
     }
+    if (failsAt === 'challenge' || failsAt === kind) return fail(503)
     if (user === 'expired') return fail(401)
     if (kind === 'token') return void response.end(JSON.stringify({ token: user, access_token: user }))
     const needsLogin = scheme === 'Bearer' || admits !== 'anyone'
     if (headers.authorization === undefined && needsLogin) return fail(401)
+    if (failsAt === 'content') return fail(503)
     if (admits !== 'anyone' && admits !== user) return fail(refusal)
     if (quota && user !== 'valid' && method === 'GET' && kind === 'manifests') return fail(quota)
     const blob = content.get(`${repository} ${reference}`)

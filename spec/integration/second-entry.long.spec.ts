@@ -160,6 +160,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
       assert.equal(error.replaceAll('team/held', 'team/none'), await pull(first, 'team/none', wrong))
       assert.match(error, /\b424\b/)
       causes.add(error)
+      await elapse(3000, "the pause that tells a new pull from the pod's next secret")
     }
     assert.equal(causes.size, 2)
     assert.ok(await reports(first, 'PULL_FAILING', 'team/held'))

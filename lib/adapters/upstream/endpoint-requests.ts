@@ -15,7 +15,7 @@ import { type HostResponse, isFromRegistry } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 import { lacksRegistry, probeRoot } from './root-request.ts'
 import type { ProbedEndpoint, SilentEndpoints } from './silent-endpoints.ts'
-import { type Attempt, hasResponse, isFinal, resultOf, silenceProblem } from './tag-result.ts'
+import { type Attempt, hasLogin, hasResponse, isFinal, resultOf, silenceProblem } from './tag-result.ts'
 
 export interface EndpointParts {
   readonly session: AnonymousSession
@@ -35,7 +35,11 @@ export type OwnAttempt = Pick<Attempt, 'steps' | 'response' | 'wasChallenged'> &
 /** The reason for watching an endpoint. After a `last-pull`, containerd does not return to the mirror. */
 export type Purpose = 'pull' | 'last-pull' | 'hint'
 
-type EndpointRequestOptions = Pick<ManifestRequest, 'stopsAtLogin' | 'isBackground'> & { onStep?(): void }
+type EndpointRequestOptions = Pick<ManifestRequest, 'stopsAtLogin' | 'isBackground'> & {
+  /** Only a failure after the login matters. A working host's refusal is reported as its challenge, like with `stopsAtLogin`. */
+  readonly testsLogin?: boolean
+  onStep?(): void
+}
 
 /** A hint probes another repository than it requests, so that one hanging repository makes no endpoint silent. */
 const hintRepository = 'starling/probe'
@@ -164,7 +168,7 @@ export class EndpointRequests {
     { repository, tag }: TagName,
     host: UpstreamHost,
     progress: OwnAttempt,
-    { onStep, ...how }: EndpointRequestOptions,
+    { onStep, testsLogin, ...how }: EndpointRequestOptions,
   ): Promise<void> {
     const { endpoint } = progress
     // Containerd requests a new token for each pull, so it fails with the token server.
@@ -215,6 +219,8 @@ export class EndpointRequests {
       ...(progress.wasChallenged && { wasChallenged: true }),
       ...response,
     }
+    if (testsLogin && response.status !== 200 && hasLogin(progress.response))
+      progress.response = { host, status: 401, wasChallenged: true }
     if (hasResponse(progress)) responded(Infinity, response.status)
   }
 

@@ -41,6 +41,8 @@ export interface TagCheckOptions {
   readonly followsPull?: boolean
   /** Only the silence of all hosts matters, so the check ends at the first challenge of a responsive host. */
   readonly stopsAtLogin?: boolean
+  /** With `stopsAtLogin`: a page at a later host matters too, so the check passes the login of every host but the last. */
+  readonly findsPages?: boolean
 }
 
 type Running = Attempt &
@@ -162,7 +164,7 @@ export class TagChecks {
       const next = isFound ? undefined : hosts[attempts.length]
       // Several stalled hosts must not add up their head starts.
       if (next && (!isBusy || clock.monotonicMs() - startedMs > headStartMs)) {
-        attempts.push(this.#start(name, next, options, changed))
+        attempts.push(this.#start(name, next, next === hosts.at(-1), options, changed))
         continue
       }
       const mayEnd = next === undefined && (!isBusy || isFound || isOverdue)
@@ -186,7 +188,7 @@ export class TagChecks {
     }
   }
 
-  #start(name: TagName, host: UpstreamHost, options: TagCheckOptions, changed: () => void) {
+  #start(name: TagName, host: UpstreamHost, isLast: boolean, options: TagCheckOptions, changed: () => void) {
     const { endpoints, session } = this.#parts
     const endpoint = this.#requests.endpointOf(name, host, purposeOf(options))
     const state = endpoints.stateOf(endpoint)
@@ -207,9 +209,13 @@ export class TagChecks {
       changed()
     }
     const stall = setTimeout(update, headStartMs, { isStalled: true })
+    const needsOnlyLogin = options.stopsAtLogin === true && state === 'responsive'
+    // If this host fails after its login, containerd tries the next one. A web site there would end the pull before the second entry.
+    const testsLogin = needsOnlyLogin && options.findsPages === true && !isLast
     void this.#requests
       .request(name, host, attempt, {
-        stopsAtLogin: options.stopsAtLogin === true && state === 'responsive',
+        stopsAtLogin: needsOnlyLogin && !testsLogin,
+        testsLogin,
         isBackground: options.hint !== undefined,
         onStep() {
           stall.refresh()

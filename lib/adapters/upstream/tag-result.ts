@@ -23,7 +23,7 @@ export const mayServe = (response: HostResponse): boolean =>
   isFinal(response) || needsCredentials(response) || response.status === 429
 
 /** A server error or a page after the login is the same for all credentials, unlike a quota. */
-function hasLogin(response: HostResponse): boolean {
+export function hasLogin(response: HostResponse): boolean {
   const found = classify([response])
   const isWorking = found.outcome !== 'outage' || found.cause === 'rate-limit'
   return response.wasChallenged === true && response.page === undefined && isWorking

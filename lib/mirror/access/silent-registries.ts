@@ -51,8 +51,11 @@ export class SilentRegistries {
     const outcomes = mayBeSilent ? [isSilent, this.#isConfirmed(image)] : [isSilent]
     if (await allHold(outcomes)) return 'silent'
     this.#confirmedAtMs.delete(image.registry)
-    const result = await Promise.race([checking, undefined])
-    return result !== undefined && hasPage(image.registry, result) ? 'page' : undefined
+    // The witnesses take a page for a working registry, so they may end before a slow check has found it.
+    const ending = wasSilent ? Promise.race([checking, undefined]) : within(tagCheckMs, checking)
+    const result = await ending.catch(() => undefined)
+    // A host before the page's may have refused the pod's secret.
+    return result !== undefined && hasPage(image.registry, result) && !result.hasLogin ? 'page' : undefined
   }
 
   /**

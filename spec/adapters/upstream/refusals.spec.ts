@@ -3,7 +3,7 @@ import { it } from 'node:test'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import { RegistryPages } from '../../../lib/mirror/tags/registry-pages.ts'
 import { WithdrawnTags } from '../../../lib/mirror/tags/withdrawn-tags.ts'
-import { digest, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
+import { digest, forPull, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
 
 const sends =
   (code: number, type: string, body = 'Back soon'): Respond =>
@@ -75,4 +75,22 @@ for (const [title, hosts, outcome, expected] of [
     containerd.push(outcome, outcome)
     const pages = new RegistryPages(() => false, systemClock)
     for (let pull = 0; pull < 2; pull++) assert.equal(pages.checked(name.registry, await check()), expected)
+  })
+
+for (const [title, registry, hasLogin] of [
+  ['a Basic challenge', status(401), true],
+  ['a 403 for an anonymous token', withTokens(token, status(403)), true],
+  ['a 404 for an anonymous token', withTokens(token, status(404)), true],
+  ['a quota for an anonymous token', withTokens(token, status(429)), true],
+  ['a 403 without a challenge', status(403), undefined],
+  ['a 503', status(503), undefined],
+  ['a 503 of the token service', withTokens(status(503), serves), undefined],
+  ['a 503 after the login', withTokens(token, status(503)), undefined],
+] as const)
+  it(`${title} ${hasLogin ? 'may depend on credentials, and hides' : 'is the same for all, and reveals'} a web site behind it`, async (t) => {
+    assert.equal((await (await setUp(t, [registry])).check({})).hasLogin, hasLogin)
+    const { check, containerd } = await setUp(t, [registry, sends(200, 'text/html')])
+    containerd.push('failed', 'page')
+    const result = await check({ ...forPull, stopsAtLogin: true, findsPages: true })
+    assert.equal('isPageProbed' in result, !hasLogin)
   })

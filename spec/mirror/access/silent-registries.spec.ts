@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
 import { SilentRegistries } from '../../../lib/mirror/access/silent-registries.ts'
+import { elapse } from '../../support/elapse.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 
 const image = { registry: 'r.test', repository: 'app', reference: 'main', digest: fakeDigest('app') }
@@ -18,10 +19,12 @@ function setUp() {
     nowMs: 0,
     hasPage: false,
     wasSilent: true,
+    hasJustRefused: false,
   }
   const silence = new SilentRegistries({
     check: async () => state.check,
     fails: async () => state.fails,
+    hasJustRefused: () => state.hasJustRefused,
     hasSilentEndpoint: () => state.wasSilent,
     async confirmOutage() {
       state.queries += 1
@@ -74,4 +77,19 @@ it('reports a page only after containerd has received it', async () => {
   const { find } = setUp()
   assert.equal(await find({ check: { ...challenge, page: fakeDigest('page') } }), undefined)
   assert.equal(await find({ hasPage: true }), 'page')
+  assert.equal(await find({ check: { ...challenge, page: fakeDigest('page'), hasLogin: true } }), undefined)
+})
+
+it('waits for a slow check to find a page, although the peers take it for a working registry', async () => {
+  const check = elapse(1_100, "the registry's latency").then(() => ({
+    ...challenge,
+    page: fakeDigest('page'),
+  }))
+  assert.equal(await setUp().find({ check, wasSilent: false, peers: false, hasPage: true }), 'page')
+})
+
+it("checks nothing for a pod's next secret", async () => {
+  const { state, find, isDown } = setUp()
+  assert.equal(await find({ check: never, hasJustRefused: true }), undefined)
+  assert.deepEqual([await isDown({ fails: never }), state.queries], [false, 0])
 })
