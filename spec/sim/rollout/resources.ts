@@ -1,5 +1,6 @@
 /** The CPU and the disk of a machine. Both are free unless a fault or a test limits them. */
 import type { CpuTimes } from '../../../lib/base/core/content-store.ts'
+import type { WorkerTimes } from '../../../lib/mirror/registry/transfer/plan/request-state.ts'
 import type { Scheduler } from '../../../lib/mirror/registry/transfer/scheduler.ts'
 import { Link } from './links.ts'
 import type { Process, VirtualTime } from './virtual-time.ts'
@@ -44,7 +45,7 @@ export class Cpu extends Stage {
     return super.add(bytes, nowMs)
   }
 
-  times(nowMs: number): ReturnType<Scheduler['times']> {
+  times(nowMs: number): WorkerTimes {
     const activeMs = this.#workMs - this.backlogMs(nowMs)
     return { activeMs, cpuWaitMs: activeMs * (1 - this.#share) }
   }
