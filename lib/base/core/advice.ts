@@ -9,7 +9,8 @@ export interface Deployment {
   /** Starling's namespace in Kubernetes. Undefined on a host. */
   readonly namespace?: string | undefined
   readonly configFile?: string
-  readonly config?: Pick<NodeConfig, 'node' | 'registries' | 'manageHosts' | 'public'>
+  readonly config?: Pick<NodeConfig, 'node' | 'registries' | 'manageHosts' | 'public'> &
+    Partial<Pick<NodeConfig, 'store'>>
 }
 
 /** `null` removes a top-level key. */
@@ -119,6 +120,12 @@ export const advice = {
     if (!isPod()) return 'run systemctl restart starling'
     const selector = `-l app.kubernetes.io/name=starling --field-selector ${shellWord(`spec.nodeName=${node}`)}`
     return `run kubectl delete pod -n ${deployment.namespace} ${selector}`
+  },
+
+  /** The socket that a `ctr` command on this node needs. */
+  containerdSocket(): string | undefined {
+    const store = deployment.config?.store
+    return store?.type === 'containerd' ? store.socket : undefined
   },
 
   /** The instruction to write hosts.toml. The plugin has no `configure`, because a pod does that when it starts. */

@@ -1,6 +1,6 @@
 // The messages between `kubectl starling repair` and a node.
 
-import { advice } from './advice.ts'
+import { advice, shellWord } from './advice.ts'
 import type { Digest } from './digest.ts'
 import type { StoredBlob } from './image-writer.ts'
 
@@ -86,12 +86,16 @@ export const maxSurveyed = 40
 export const bytesOf = (layers: readonly StoredBlob[]): number =>
   layers.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0)
 
-/** The command that downloads an image's missing layers on a node. */
-export const fetchCommand = (name: string): string => `ctr -n k8s.io content fetch --user USER ${name}`
+/**
+ * The command that downloads an image's missing layers on a node.
+ * @param socket containerd's, which on K3s and RKE2 is not the default of `ctr`
+ */
+export const fetchCommand = (name: string, socket?: string): string =>
+  `ctr ${socket ? `--address ${shellWord(socket)} ` : ''}-n k8s.io content fetch --user USER ${name}`
 
 /** The fix for an image of which no node has all layers. */
 export const missingLayersFix = (name: string): string =>
   advice.either({
     pod: `run ${advice.plugin('repair')}`,
-    host: `run ${fetchCommand(name)} on a node that uses it`,
+    host: `run ${fetchCommand(name, advice.containerdSocket())} on a node that uses it`,
   })

@@ -119,6 +119,13 @@ describe('the temporary pod', () => {
     assert.doesNotMatch(JSON.stringify(manifest.metadata), /web/)
   })
 
+  it('has the two different probes that admission policies commonly require', () => {
+    const user = podImages([pod('web:1')])[0]?.users[0] ?? assert.fail()
+    const [container] = carrierPod('temporary', fakeDigest('carrier'), user).spec.containers
+    assert.ok(container?.livenessProbe.periodSeconds && container.readinessProbe.periodSeconds)
+    assert.notDeepEqual(container.livenessProbe, container.readinessProbe)
+  })
+
   it('ends with a failed pull, a rejection, its container or its deletion', () => {
     const withState = (state: object) => ({
       status: { containerStatuses: [{ name: 'carrier', image: '', ready: false, restartCount: 0, state }] },

@@ -5,6 +5,7 @@ import { nameLabel, type PodObject } from '../../plan/objects.ts'
 import { carrierPodLabel, type ImageUser, type Resources } from './pod-images.ts'
 
 const nonRootId = 65_532
+const command = ['/starling-carrier-runs-nothing']
 /** Explicit values satisfy resource quotas. */
 const smallest: Resources = {
   requests: { cpu: '1m', memory: '4Mi' },
@@ -66,7 +67,10 @@ export function carrierPod(
           name: 'carrier',
           image,
           imagePullPolicy: 'Always',
-          command: ['/starling-carrier-runs-nothing'],
+          command,
+          // The probes never run. Common admission policies require both, with different settings.
+          livenessProbe: { exec: { command }, periodSeconds: 60 },
+          readinessProbe: { exec: { command }, periodSeconds: 30 },
           resources,
           securityContext: {
             allowPrivilegeEscalation: false,
