@@ -148,8 +148,13 @@ export class RegistryClient implements Disposable {
   /** The registries whose hosts were unknown at their last lookup, sorted. Repeats those lookups in the background. */
   registriesWithUnknownHosts(): string[] {
     const registries = [...this.#withUnknownHosts.keys()].sort()
-    for (const registry of registries) this.hostsOf(registry).catch(() => {})
+    void this.recheckUnknownHosts()
     return registries
+  }
+
+  /** Call after a change of hosts.toml, so that no report is based on a lookup from before it. Never rejects. */
+  async recheckUnknownHosts(): Promise<void> {
+    await Promise.allSettled([...this.#withUnknownHosts.keys()].map((registry) => this.allHostsOf(registry)))
   }
 
   /** Whether a host has responded to a manifest request, even to one that is still running or has failed since. */

@@ -58,7 +58,10 @@ export function createMirror(context: NodeContext, parts: NodeParts): Mirror {
   const { settings, agent } = parts
   const mirror = new Mirror({
     settings: settings.current(),
-    updateHostsToml: (wanted) => parts.hosts.write(wanted),
+    async updateHostsToml(wanted) {
+      await parts.hosts.write(wanted)
+      await parts.registryClient.recheckUnknownHosts()
+    },
     parts: complete(context.common, {
       role,
       addPeers: async (resolved) =>
