@@ -115,6 +115,12 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       isDigest(reference)
         ? isInCluster(catalog, registry, reference)
         : builds.held({ registry, repository, tag: reference }).length > 0,
+    repositoryOf({ registry, repository, reference: tag }) {
+      const held = catalog.builds(registry, repository)
+      const isPublic = held.some((digest) => facts.publicBy({ registry, repository, tag }, digest))
+      return { isPrivate: held.length > 0 && !isPublic, tags: catalog.tags(registry, repository) }
+    },
+    listPods: options.listPods,
     health: upstream.health,
   })
   const served = new ServedPulls({ catalog, images, health: upstream.health })

@@ -1,9 +1,10 @@
-// Five incidents, each with one cause and a fix that works. `.tmp/incidents` gets the output of status and a screenshot of each.
+// Incidents with one cause each. The views must name the pods, and be clear a minute after the fix that they advise.
+// `.tmp/incidents` gets the output of status and a screenshot of each.
 
 import assert from 'node:assert/strict'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { after, before, describe, it } from 'node:test'
+import { after, before, describe, it, type TestContext } from 'node:test'
 import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { parseReference } from '../../lib/base/core/reference.ts'
@@ -27,6 +28,7 @@ import { writeK3sHosts, writeK3sKeys } from './kubernetes/k3s-files.ts'
 const programs = await findKubernetes()
 const skip = ('missing' in programs && programs.missing) || skipWithout('chromium')
 const waiting = { timeoutMs: 180_000, intervalMs: 2000 }
+const minuteMs = 60_000
 /** The first registry requires credentials. */
 const ports = [5461, 5462, 5463]
 const hosts = ports.map((port) => `${registryName}:${port}`)
@@ -44,6 +46,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
   const kubectl = (...args: string[]) => cluster.control.kubectl(...args)
   const starling = async (command: string) =>
     JSON.parse(await shell(`kubectl starling ${command} --output json || true`))
+  const storageDir = () => join(cluster.dir, 'private-storage')
   const apply = (namespace: string, kind: string, name: string, rest: object) =>
     cluster.control.apply(JSON.stringify({ apiVersion: 'v1', kind, metadata: { name, namespace }, ...rest }))
 
@@ -60,15 +63,35 @@ describe('the views of a cluster during an incident', { skip }, () => {
     return content
   }
 
-  function create(namespace: string, name: string, node: KubeMachine, ...images: string[]) {
+  function podSpec(node: KubeMachine, images: readonly string[]) {
     const containers = images.map((image, index) => ({ name: `c${index}`, image, imagePullPolicy: 'Always' }))
     const common = {
       hostNetwork: true,
       terminationGracePeriodSeconds: 0,
       imagePullSecrets: [{ name: 'pull' }],
     }
-    return apply(namespace, 'Pod', name, { spec: { nodeName: node.name, ...common, containers } })
+    return { nodeName: node.name, ...common, containers }
   }
+
+  const create = (namespace: string, name: string, node: KubeMachine, ...images: string[]) =>
+    apply(namespace, 'Pod', name, { spec: podSpec(node, images) })
+
+  /** Creates a Deployment, which replaces a deleted pod. Returns its pod as `NAMESPACE/NAME`. */
+  async function deploy(namespace: string, app: string, node: KubeMachine, ...images: string[]) {
+    const template = { metadata: { labels: { app } }, spec: podSpec(node, images) }
+    const spec = { selector: { matchLabels: { app } }, template }
+    await apply(namespace, 'Deployment', app, { apiVersion: 'apps/v1', spec })
+    const list = () => kubectl('get', 'pods', '-n', namespace, '-l', `app=${app}`, '-o', 'name')
+    return eventually(async () => (await list()).trim().replace(/^pod/, namespace) || undefined, waiting)
+  }
+
+  async function deletePods(...pods: string[]) {
+    for (const [namespace = '', name = ''] of pods.map((pod) => pod.split('/')))
+      await kubectl('delete', 'pod', name, '-n', namespace, '--wait=false')
+  }
+
+  const isAvailable = (namespace: string, app: string) =>
+    kubectl('wait', `deployment/${app}`, '-n', namespace, '--for=condition=Available', '--timeout=3m')
 
   const runs = (namespace: string, name: string) =>
     eventually(async () => /Running/.test(await kubectl('get', 'pod', name, '-n', namespace)), {
@@ -81,34 +104,58 @@ describe('the views of a cluster during an incident', { skip }, () => {
     return causesOf(view, String)
   }
 
-  /** Waits until two nodes show the same causes, with these codes and numbers of failing images. */
-  async function shows(name: string, expected: readonly string[]): Promise<Cause[]> {
+  const failingPods = (causes: readonly Cause[]) =>
+    causes.flatMap(({ failures }) => failures.flatMap(({ pods }) => pods)).sort()
+
+  /**
+   * Waits until two nodes show the same causes, with these codes, numbers of failing images and failing pods.
+   * @param check throws until the causes are final
+   */
+  async function shows(
+    name: string,
+    expected: readonly string[],
+    pods: readonly string[],
+    check?: (causes: readonly Cause[]) => void,
+  ): Promise<Cause[]> {
     const folder = join(projectDir, '.tmp', 'incidents', name)
     await mkdir(folder, { recursive: true })
-    try {
-      return await eventually(async () => {
-        const causes = await causesOn(first)
-        const counts = causes.map(
-          ({ code, failures }) => `${code} ${failures.flatMap(({ images }) => images).length}`,
-        )
-        assert.deepEqual(counts, expected)
-        assert.deepEqual(await causesOn(second), causes)
-        return causes
-      }, waiting)
-    } finally {
-      await writeFile(join(folder, 'status.txt'), await shell('kubectl starling status --cluster || true'))
-      // Chromium aborts its requests if another file adds a network interface, and the link works only once.
-      await writeFile(join(folder, 'dashboard.png'), await eventually(screenshot, waiting))
+    const causes = await eventually(async () => {
+      const causes = await causesOn(first)
+      const counts = causes.map(
+        ({ code, failures }) => `${code} ${failures.flatMap(({ images }) => images).length}`,
+      )
+      assert.deepEqual([counts, failingPods(causes)], [expected, pods.toSorted()])
+      check?.(causes)
+      assert.deepEqual(await causesOn(second), causes)
+      return causes
+    }, waiting)
+    const status = await shell('kubectl starling status --cluster || true')
+    await writeFile(join(folder, 'status.txt'), status)
+    // Chromium aborts its requests if another file adds a network interface, and the link works only once.
+    const { picture, text } = await eventually(dashboard, waiting)
+    await writeFile(join(folder, 'dashboard.png'), picture)
+    for (const view of [status, text]) {
+      for (const pod of pods) assert.ok(view.includes(pod), `${pod} in ${view}`)
+      if (pods.length > 0) assert.doesNotMatch(view, /can start on another node/)
     }
+    return causes
   }
 
-  const ends = () =>
-    eventually(async () => {
-      assert.deepEqual(await causesOn(first), [])
-      return true
+  /** Call right after a fix. A slow command does not count, because only a view that was requested after the limit must be clear. */
+  async function clears(test: TestContext, limitMs = minuteMs): Promise<void> {
+    const fixedMs = performance.now()
+    const causes = await eventually(async () => {
+      const isLate = performance.now() - fixedMs > limitMs
+      const causes = await causesOn(first)
+      return isLate || causes.length === 0 ? causes : undefined
     }, waiting)
+    assert.deepEqual(causes, [])
+    test.diagnostic(`clear after ${Math.round((performance.now() - fixedMs) / 1000)} s`)
+  }
 
-  async function screenshot(): Promise<Buffer> {
+  const ends = () => eventually(async () => (await causesOn(first)).length === 0, waiting)
+
+  async function dashboard(): Promise<{ picture: Buffer; text: string }> {
     const { startKubectl } = cluster.control
     const selector = ['-l', 'app.kubernetes.io/name=starling', `--field-selector=spec.nodeName=${first.name}`]
     const pod = (await kubectl('get', 'pods', '-n', 'starling', ...selector, '-o', 'name')).trim()
@@ -134,7 +181,10 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await browser.look({ width: 1280, height: 800 })
     await browser.open(url)
     await browser.until("document.querySelector('#attention li')", 'the list of problems')
-    return await browser.picture()
+    return {
+      picture: await browser.picture(),
+      text: await browser.evaluate<string>('document.body.innerText'),
+    }
   }
 
   before(async () => {
@@ -147,7 +197,12 @@ describe('the views of a cluster during an incident', { skip }, () => {
     const htpasswdFile = join(cluster.dir, 'htpasswd')
     await writeFile(htpasswdFile, htpasswd)
     for (const port of ports)
-      registries.push(await cluster.startRegistry({ port, ...(port === ports[0] && { htpasswdFile }) }))
+      registries.push(
+        await cluster.startRegistry({
+          port,
+          ...(port === ports[0] && { htpasswdFile, storageDir: storageDir() }),
+        }),
+      )
     const { repository, tag = '' } = parseReference(nodeReference)
     await cluster.registry.store(repository, tag, await nodeImage())
     for (const node of cluster.machines) {
@@ -174,14 +229,44 @@ describe('the views of a cluster during an incident', { skip }, () => {
   })
   after(() => undo.disposeAsync())
 
-  it('a revoked secret appears as a failing pull, with a fix that names the pull secrets', async () => {
+  const fixOf = ([cause]: readonly Cause[]) => cause?.failures[0]?.fix ?? ''
+
+  it('a mistyped tag appears with its pod and the tags that exist, and ends with that pod', async (test) => {
+    const pod = await deploy('shop', 'checkout', second, api.replace(/1$/, 'l'))
+    const causes = await shows('tag', ['PULL_FAILING 1'], [pod])
+    assert.match(fixOf(causes), /^Correct/)
+    assert.match(causes[0]?.failures[0]?.reason ?? '', /tags 1$/)
+    await kubectl('set', 'image', 'deployment/checkout', `c0=${api}`, '-n', 'shop')
+    await clears(test)
+    await isAvailable('shop', 'checkout')
+  })
+
+  it('a revoked secret appears with its pod and its name', async (test) => {
     await setSecret('shop', 'revoked')
-    await create('shop', 'revoked', second, api)
-    const [cause] = await shows('secret', ['PULL_FAILING 1'])
-    assert.match(cause?.failures[0]?.fix ?? '', /imagePullSecrets/)
+    const pod = await deploy('shop', 'orders', second, api)
+    const causes = await shows('secret', ['PULL_FAILING 1'], [pod], (all) =>
+      assert.match(fixOf(all), /^Renew/),
+    )
+    assert.match(causes[0]?.failures[0]?.reason ?? '', /shop\/pull/)
     await setSecret('shop')
-    await runs('shop', 'revoked')
-    await ends()
+    await deletePods(pod)
+    await clears(test)
+    await isAvailable('shop', 'orders')
+  })
+
+  it('a private tag that retention has deleted appears with its pod, and does not blame the secret first', async (test) => {
+    const tags = join(storageDir(), 'docker/registry/v2/repositories/shop/api/_manifests/tags')
+    await rm(join(tags, '1'), { recursive: true })
+    const pod = await deploy('shop', 'moved', third, api)
+    const causes = await shows('retention', ['PULL_FAILING 1'], [pod])
+    assert.match(fixOf(causes), /^Push.*starling outage /)
+    await shell(`kubectl starling outage ${hosts[0]}`)
+    await deletePods(pod)
+    await isAvailable('shop', 'moved')
+    await shell(`kubectl starling outage ${hosts[0]} --end`)
+    await push(api)
+    await clears(test)
+    await kubectl('delete', 'deployment/moved', '-n', 'shop')
   })
 
   it('a full disk appears as the cause, with its node', async () => {
@@ -190,28 +275,31 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await third.type('sh', '-c', `touch /run/fills; (${fill}) >/dev/null 2>&1 &`, contentDir)
     await eventually(async () => (await causesOn(first))[0]?.code === 'DISK_FULL', waiting)
     await create('shop', 'full', third, web)
-    const [cause] = await shows('disk', ['DISK_FULL 0'])
+    const [cause] = await shows('disk', ['DISK_FULL 0'], [])
     assert.deepEqual(cause?.nodes, [third.name])
     await third.type('rm', '/run/fills')
     await runs('shop', 'full')
     await ends()
   })
 
-  it('three registries that are down appear as causes, with their failing images', async () => {
+  it('three registries that are down appear as causes, with their failing images and pods', async (test) => {
     const [newWeb, newCache] = [web, cache].map((image) => image.replace(/1$/, '2')) as [string, string]
     for (const image of [newWeb, newCache]) await push(image)
     await Promise.all(registries.map((registry) => registry.stop()))
     for (const node of cluster.machines) await create('shop', `served-${node.name}`, node, api, web, cache)
     for (const node of cluster.machines) await runs('shop', `served-${node.name}`)
     await kubectl('delete', 'pods', '-n', 'shop', `served-${third.name}`)
-    await create('staging', 'api', third, api)
-    await create('shop', 'new', second, newWeb, newCache)
-    const causes = await shows('outage', Array(3).fill('REGISTRY_UNREACHABLE 1'))
-    assert.doesNotMatch(JSON.stringify(causes), /HTTPS_PROXY|imagePullSecrets/)
+    const pods = [
+      await deploy('staging', 'api', third, api),
+      await deploy('shop', 'new', second, newWeb, newCache),
+    ]
+    const causes = await shows('outage', Array(3).fill('REGISTRY_UNREACHABLE 1'), [...pods, pods[1] ?? ''])
+    assert.doesNotMatch(JSON.stringify(causes), /HTTPS_PROXY|imagePullSecrets|starling import/)
     const restoredMs = Date.now()
     await Promise.all(registries.map((registry) => registry.start()))
-    await Promise.all([runs('staging', 'api'), runs('shop', 'new')])
-    await ends()
+    await deletePods(...pods)
+    await clears(test)
+    await Promise.all([isAvailable('staging', 'api'), isAvailable('shop', 'new')])
     const { upstreams = [] }: ClusterHealthView = await starling('status')
     for (const { registry, since = '' } of upstreams)
       if (hosts.includes(registry)) assert.ok(Date.parse(since) > restoredMs - 1000, registry)
@@ -228,7 +316,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await eventually(async () => (await causesOn(first))[0]?.code === 'COPIES_MISSING', waiting)
     await registries[0]?.stop()
     await create('shop', 'billing-2', second, image)
-    const [cause] = await shows('layer', ['REGISTRY_UNREACHABLE 1', 'COPIES_MISSING 0'])
+    const [cause] = await shows('layer', ['REGISTRY_UNREACHABLE 1', 'COPIES_MISSING 0'], ['shop/billing-2'])
     assert.match(cause?.failures[0]?.reason ?? '', /layer/)
     await kubectl('delete', 'pods', '-n', 'shop', 'billing-2')
     await registries[0]?.start()
@@ -244,10 +332,22 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await ends()
   })
 
-  it('a dead node appears as missing, by its name', async () => {
+  it('a dead node appears as an incident with its pods, and ends when it is started or deleted', async (test) => {
+    const pod = await deploy('shop', 'payments', third, web)
+    await isAvailable('shop', 'payments')
+    await third.halt()
+    const [cause] = await shows('node', ['NODE_MISSING 0'], [], ([found]) => {
+      assert.ok(found?.pods?.includes(pod))
+      assert.match(found?.fixes.join() ?? '', new RegExp(`kubectl delete node ${third.name}`))
+    })
+    assert.ok(cause?.title.includes(third.name))
+    assert.match(await shell('kubectl starling status --cluster || true'), /^incident: +1 node/m)
+    await third.boot()
+    await clears(test)
     await third.halt()
     await eventually(async () => (await causesOn(first))[0]?.code === 'NODE_MISSING', waiting)
-    const [cause] = await shows('node', ['NODE_MISSING 0'])
-    assert.ok(cause?.title.includes(third.name))
+    await kubectl('delete', 'node', third.name)
+    // Kubernetes takes up to a minute to delete the pods of a deleted Node.
+    await clears(test, 2 * minuteMs)
   })
 })

@@ -71,6 +71,8 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
       ...common,
       filter: new OfferFilter(),
       isHeld: () => false,
+      repositoryOf: () => ({ isPrivate: false, tags: [] }),
+      listPods: undefined,
       health: { list: () => [] },
     }),
   }

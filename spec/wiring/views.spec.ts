@@ -1,7 +1,7 @@
 // What the ops API, the metrics and the commands report after one pull between two nodes.
 
 import assert from 'node:assert/strict'
-import { writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import type { HistoryView } from '../../lib/base/core/activity-view.ts'
@@ -111,4 +111,26 @@ it('support-bundle writes the status, the configuration and the log into one arc
   const files = await unpackBundle(file)
   for (const part of ['status.json', 'peers.json', 'transfers.json', 'check.txt', 'config.yaml', 'log.txt'])
     assert.ok((files.get(part)?.length ?? 0) > 50, part)
+})
+
+it('the first status after the node has written hosts.toml does not miss that file', async () => {
+  const isReported = () => a.problems().includes('REGISTRY_HOSTS_UNKNOWN')
+  await a.stop()
+  await rm(a.at('certs.d'), { recursive: true })
+  await a.restart({ private: 'credentials', manageHosts: false })
+  await a.cli('explain', image.name)
+  await eventually(isReported, waits)
+  await a.reload({ private: 'credentials' })
+  assert.ok(!isReported())
+})
+
+it("another node's status names the pod of a failing pull, and no metric does", async () => {
+  await a.writeOperatorFile()
+  await a.restart({ resolveTags: 'current' })
+  await cluster.settle()
+  const mistyped = { ...image, name: `${image.name}-typo` }
+  using pod = a.schedule(mistyped, 'shop')
+  assert.equal(await a.pull(mistyped), 'failed')
+  await shows(new RegExp(`shop/${pod.name}$`, 'm'), 'status', '--cluster')
+  assert.ok(!(await a.view.metrics()).includes(pod.name))
 })

@@ -40,12 +40,13 @@ interface Pod {
   >
 }
 
-/** Each call is a consistent read, because a cached list could lack the pod that is pulling. */
-export function podLister(send: ApiClient, node: string, signal: AbortSignal): ListPods {
-  return async (only) => {
+/** By default, a call is a consistent read, because a cached list could lack the pod that is pulling. */
+export function podLister(send: ApiClient, ownNode: string, signal: AbortSignal): ListPods {
+  return async (only, { node = ownNode, mayBeStale } = {}) => {
     const scope = only === undefined ? '' : `/namespaces/${encodeURIComponent(only.namespace)}`
     const fieldSelector = `spec.nodeName=${node}${only === undefined ? '' : `,metadata.name=${only.name}`}`
-    const path = `/api/v1${scope}/pods?${new URLSearchParams({ fieldSelector })}`
+    const query = new URLSearchParams({ fieldSelector, ...(mayBeStale && { resourceVersion: '0' }) })
+    const path = `/api/v1${scope}/pods?${query}`
     return (await getJson<{ items: Pod[] }>(send, path, signal)).items.map(factsOf)
   }
 }

@@ -27,8 +27,19 @@ export interface PodFacts {
   readonly pullErrors: readonly string[]
 }
 
+/** Only a report may use these. A decision on access needs this node's current pods. */
+export interface ListingOptions {
+  /** Replaces this node. */
+  readonly node?: string
+  /** Lets the API server respond from its cache, which costs it less. */
+  readonly mayBeStale?: true
+}
+
 /** Lists this node's pods, or only the one with this name. Throws if the API server does not respond. */
-export type ListPods = (only?: { readonly namespace: string; readonly name: string }) => Promise<PodFacts[]>
+export type ListPods = (
+  only?: { readonly namespace: string; readonly name: string },
+  options?: ListingOptions,
+) => Promise<PodFacts[]>
 
 /** A pod of the API server that containerd has on this node. It outlasts a force deletion for as long as its kubelet pulls for it. */
 export type PodSandbox = Pick<PodFacts, 'namespace' | 'uid'>

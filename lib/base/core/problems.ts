@@ -213,6 +213,7 @@ export type CodeOf<S extends Severity> = {
   [Code in ProblemCode]: (typeof problemCatalog)[Code]['severity'] extends S ? Code : never
 }[ProblemCode]
 
+export const maxProblemPods = 100
 export const podName = object({ namespace: text, name: text }, 'PodName')
 
 /** The fields by which the views group and show a problem. No view derives them from the message. */

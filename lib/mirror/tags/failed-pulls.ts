@@ -1,18 +1,19 @@
 import type { ManifestName } from '../../adapters/upstream/registry-client.ts'
 import type { RegistryHealth } from '../../adapters/upstream/registry-health.ts'
-import { advice } from '../../base/core/advice.ts'
 import type { TagName } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import type { Miss } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
+import type { ListPods } from '../../base/core/pods.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { type Problem, problem } from '../../base/core/problems.ts'
+import type { Problem } from '../../base/core/problems.ts'
 import type { OfferFilter } from '../../base/core/reference.ts'
-import { someOf } from '../../base/core/some-of.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
-import { diagnose, type FailureFacts } from './rules/pull-failure.ts'
+import { FailingPods, type PodFailure } from './failing-pods.ts'
+import { failureProblems, namesOf } from './rules/failure-problems.ts'
+import type { FailureFacts, RepositoryFacts } from './rules/pull-failure.ts'
 import { failureCause } from './rules/tag-decision.ts'
 import { type RequestedPart, retryMs, type TagPulls } from './tag-pulls.ts'
 
@@ -21,7 +22,6 @@ const causeMs = 3_500
 /** A successful retry stores nothing if the node has the image, so a failure ends unless the retry repeats it in this time. */
 const repeatMs = 15_000
 const maxFailures = 256
-const maxCauses = 16
 const maxRegistries = 1_024
 
 export interface FailedPullsOptions {
@@ -30,26 +30,25 @@ export interface FailedPullsOptions {
   readonly check: (name: TagName) => Promise<TagCheck>
   /** Whether a live node holds the tag or digest. */
   readonly isHeld: (name: ManifestName) => boolean
+  readonly repositoryOf: (name: ManifestName) => RepositoryFacts
+  /** Undefined unless Starling may list pods. */
+  readonly listPods: ListPods | undefined
   readonly health: Pick<RegistryHealth, 'list'>
   readonly filter: Pick<OfferFilter, 'excludes'>
   readonly clock: Clock
 }
 
-interface Failure {
+interface Failure extends PodFailure {
   readonly shown: string
   readonly cause: string
   readonly part?: Digest
   readonly facts: FailureFacts
-  /** Wall clock. */
-  readonly atMs: number
+  readonly repository: RepositoryFacts
   untilMs: number
 }
 
 const textOf = ({ registry, repository, reference }: ManifestName) =>
   `${registry}/${repository}${isDigest(reference) ? '@' : ':'}${reference}`
-
-const namesOf = (failures: readonly Pick<Failure, 'shown'>[]) =>
-  [...new Set(failures.map(({ shown }) => shown))].sort()
 
 /** The pulls that neither the registry nor the cluster has served, as the mirror's second entry observes them. */
 export class FailedPulls {
@@ -57,9 +56,13 @@ export class FailedPulls {
   readonly #failures = createLru<string, Failure>(maxFailures)
   /** When containerd last failed at each registry, by the wall clock. */
   readonly #registries = createLru<string, number>(maxRegistries)
+  readonly #pods: FailingPods<Failure> | undefined
 
   constructor(options: FailedPullsOptions) {
+    const { listPods, clock } = options
+    const end = ({ name }: Failure) => this.#failures.delete(textOf(name))
     this.#options = options
+    this.#pods = listPods && new FailingPods({ listPods, failures: () => this.#current(), end, clock })
   }
 
   /** Call for each request that follows containerd's own attempt at the registry. */
@@ -125,42 +128,8 @@ export class FailedPulls {
     return namesOf(this.#current().filter(({ facts }) => facts.registry === registry))
   }
 
-  /** One problem for each cause. The last one has the images of all further causes. */
   problems(): Problem[] {
-    const states = new Map(this.#options.health.list().map((view) => [view.registry, view]))
-    const diagnosed = this.#current().map(({ shown, facts, atMs }) => {
-      const { registry } = facts
-      const { state, since = '' } = states.get(registry) ?? {}
-      const hasRecovered = state === 'up' && Date.parse(since) > atMs
-      return {
-        shown,
-        registry,
-        ...diagnose(facts, state === 'down' ? state : hasRecovered ? 'recovered' : 'other'),
-      }
-    })
-    const causes = [...Map.groupBy(diagnosed, (one) => `${one.registry} ${one.reason} ${one.fix}`)]
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([, same]) => same)
-    const problemOf = (failures: typeof diagnosed, reason: string, fix: string): Problem => {
-      const images = namesOf(failures)
-      return {
-        ...problem(
-          'PULL_FAILING',
-          { summary: `containerd cannot pull ${someOf(images, 3)}`, cause: reason },
-          fix,
-        ),
-        images,
-      }
-    }
-    const problems = causes.slice(0, maxCauses).flatMap((same) =>
-      same.slice(0, 1).map(({ registry, reason, fix, needsRegistry }) => ({
-        ...problemOf(same, reason, fix),
-        ...(needsRegistry && { registry }),
-      })),
-    )
-    const others = causes.slice(maxCauses).flat()
-    if (others.length === 0) return problems
-    return [...problems, problemOf(others, 'the causes differ', `run ${advice.command('explain IMAGE')}`)]
+    return failureProblems(this.#current(), this.#options.health.list())
   }
 
   #current() {
@@ -169,7 +138,7 @@ export class FailedPulls {
   }
 
   #add(name: ManifestName, failure: Pick<Failure, 'cause' | 'part' | 'facts'>): void {
-    const { filter, clock } = this.#options
+    const { filter, repositoryOf, clock } = this.#options
     // Peers receive this node's problems.
     const isExcluded = filter.excludes(
       name.registry,
@@ -178,10 +147,14 @@ export class FailedPulls {
     )
     const shown = isExcluded ? 'an excluded image' : textOf(name)
     this.#failures.set(textOf(name), {
+      name,
       shown,
       ...failure,
+      repository: { ...repositoryOf(name), ...(isExcluded && { tags: [] }) },
+      pods: this.#failures.peek(textOf(name))?.pods ?? [],
       atMs: clock.wallMs(),
       untilMs: clock.monotonicMs() + retryMs,
     })
+    this.#pods?.follow()
   }
 }

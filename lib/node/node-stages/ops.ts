@@ -47,6 +47,7 @@ export function createView(
     prefetch: parts.prefetch,
     isSelfRevoked: parts.isSelfRevoked,
     isStarting,
+    listPods: options.listPods,
     startupImages: pod.startupImages,
     importStates: () => clusterImports.reconciler.progress(),
     clusterProblems: () => [

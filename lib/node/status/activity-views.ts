@@ -4,6 +4,7 @@ import { clusterHealthView } from '../../mirror/activity/cluster-health.ts'
 import { type ExplainSources, explainView } from './explain.ts'
 import { withPrefetches } from './explain-prefetch.ts'
 import type { StatusSources } from './status-sources.ts'
+import { strandedPods } from './stranded-pods.ts'
 
 /** A node without peers counts as a cluster of one only after this uptime. */
 const joiningMs = 10_000
@@ -15,6 +16,7 @@ export function activityViews(
   fetching: ExplainSources['fetching'],
 ): Pick<NodeView, 'transfers' | 'history' | 'activity' | 'cluster' | 'pulls' | 'explain' | 'follow'> {
   const { transfers, history, events, cluster, rollCaller } = sources.activity
+  const withPods = strandedPods(sources.listPods, sources.clock)
   return {
     transfers: () => transfers.view(),
     history: () => history.view(),
@@ -31,7 +33,7 @@ export function activityViews(
       const { peerId, revocations = [] } = sources.credentials.current()
       const nowMs = sources.clock.wallMs()
       const isJoining = peers.length === 0 && nowMs - sources.startedMs < joiningMs
-      return clusterHealthView({
+      const view = clusterHealthView({
         self: { name, peerId, version, zone },
         own,
         peers: isJoining || sources.mirror.network() === undefined ? undefined : peers,
@@ -40,6 +42,7 @@ export function activityViews(
         rollCall: rollCaller?.latest(),
         nowMs,
       })
+      return withPods(view)
     },
     async explain(query) {
       const view = await explainView(query, { ...sources, transfers, where, fetching })

@@ -2,6 +2,7 @@ import type { HostsTomlSync } from '../../adapters/hosts-toml/hosts-toml-sync.ts
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
 import type { SettingsWatcher } from '../../base/config/settings-watcher.ts'
+import type { ListPods } from '../../base/core/pods.ts'
 import type { Problem } from '../../base/core/problems.ts'
 import type { CloneGuard } from '../../cluster/peers/clone-guard.ts'
 import type { ClusterAgent } from '../../cluster/supervisor/cluster-agent.ts'
@@ -19,6 +20,8 @@ export interface StatusSources extends ContainerdSources {
   readonly startedMs: number
   /** True until hosts.toml is written and containerd's settings have been checked. */
   readonly isStarting: () => boolean
+  /** Undefined unless Starling may list pods. */
+  readonly listPods: ListPods | undefined
   readonly activity: Activity
   readonly imports: ImagesFolder
   readonly settings: SettingsWatcher

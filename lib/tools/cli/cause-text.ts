@@ -12,19 +12,21 @@ const indented = (lines: readonly string[]) => lines.map((line) => `  ${line}`)
 const nodesLine = (nodes: readonly string[]) => (nodes.length > 0 ? [`Nodes: ${listSome(nodes)}`] : [])
 export const podsLine = (pods: readonly string[]) => (pods.length > 0 ? [`Pods: ${listSome(pods)}`] : [])
 
-/** Counts the registries that are down and the failing images. Empty if there are none. */
+/** Counts the registries and nodes that are down, and the failing images. Empty if there are none. */
 export function incidentLine(cluster: ClusterHealthView): string[] {
-  const { registries, pulls, isFailing } = incidentWords(cluster)
-  return registries === '' && !isFailing ? [] : [plain(`${registries} ${pulls}`.trim())]
+  const { registries, nodes, pulls, isFailing } = incidentWords(cluster)
+  const down = [registries, nodes].filter((text) => text !== '')
+  return down.length === 0 && !isFailing ? [] : [plain([...down, pulls].join(' '))]
 }
 
 export function causeLines(cluster: ClusterHealthView): string[] {
   return causesOf(cluster, (time) => time.replace(/\.\d+/, ''))
-    .flatMap(({ code, severity, title, nodes, details, fixes, failures }) => [
+    .flatMap(({ code, severity, title, nodes, pods = [], details, fixes, failures }) => [
       code === '' ? title : `${code} (${severity}): ${title}`,
       ...indented([
         ...details,
         ...nodesLine(nodes),
+        ...podsLine(pods),
         ...fixes.map((fix) => `Fix: ${fix}`),
         ...failures.flatMap(({ images, pods, nodes, reason, fix }) => [
           ...imageLines(images),

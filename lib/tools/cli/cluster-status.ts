@@ -6,6 +6,7 @@ import type { ClusterHealthView, NodeHealthView } from '../../base/core/activity
 import { StarlingError } from '../../base/core/errors.ts'
 import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 import { formatSize } from '../../base/core/units.ts'
+import { incidentWords } from '../../node/ops/page/causes.js'
 import { causeLines, incidentLine } from './cause-text.ts'
 import { outageLines } from './outage-text.ts'
 import { formatFacts, formatTable, listSome } from './output.ts'
@@ -21,6 +22,7 @@ const paints: Readonly<Record<string, Paint>> = {
   warning: 'yellow',
   unknown: 'yellow',
   error: 'red',
+  down: 'red',
   left: 'dim',
 }
 const unknownReasons = {
@@ -70,7 +72,7 @@ export function clusterText(
   const versions = [...Map.groupBy(members, ({ version }) => version)]
   const problems = causeLines(cluster)
   const facts = formatFacts([
-    ['cluster', cause === undefined ? health : `${health} (${cause})`],
+    ['cluster', cause === undefined ? healthText(cluster) : `${health} (${cause})`],
     ['incident', incidentLine(cluster)],
     ['nodes', countsText(cluster)],
     ['problems', problems],
@@ -80,14 +82,14 @@ export function clusterText(
     ['prefetches', prefetchLines(nodes)],
     // A registry that is down has its entry among the problems.
     ['registries', upstreamLines(cluster.upstreams?.filter(({ state }) => state !== 'down'))],
-    ['in an outage', outageLines(cluster.outage)],
+    ['in an outage', outageLines(cluster.outage, incidentWords(cluster).isFailing)],
     ['problems', problems.length > 0 ? [] : 'none reported'],
   ])
   const rows = nodes
     .filter((node, index) => index < maxRows || (node.health !== 'healthy' && node.health !== 'left'))
     .map((node) => [
       `${node.name}${node.self ? '*' : ''}`,
-      node.health,
+      stateOf(node),
       node.version || '-',
       node.traffic === null ? '-' : formatSize(node.traffic.savedBytes),
       node.unknownReason === undefined || node.problems.length > 0
@@ -102,6 +104,13 @@ export function clusterText(
   return `${facts}\n${table}${more > 0 ? `and ${more} more; --output json lists all nodes\n` : ''}`
 }
 
+/** In JSON, a node that is down has the health `unknown`, like one that has only missed the query. */
+const stateOf = ({ health, unknownReason }: NodeHealthView) => (unknownReason === 'down' ? 'down' : health)
+
+function healthText({ health, nodes }: ClusterHealthView): string {
+  return health === 'unknown' && nodes.some((node) => stateOf(node) === 'down') ? 'degraded' : health
+}
+
 function waitingText(cluster: ClusterHealthView): string {
   const outdated = cluster.nodes.filter(({ problems }) =>
     problems.some(({ code }) => code === 'CONFIG_OUTDATED'),
@@ -110,10 +119,11 @@ function waitingText(cluster: ClusterHealthView): string {
   return `the new settings are not loaded yet on ${listSome(outdated.map(({ name }) => name))}`
 }
 
-function countsText({ health, counts }: ClusterHealthView): string {
+function countsText({ health, counts, nodes }: ClusterHealthView): string {
   if (health === 'unknown' && counts.unknown === 0) return 'this node has not joined a cluster'
   const labels: Readonly<Record<string, string>> = { warning: 'with warnings', error: 'with errors' }
-  return Object.entries(counts)
+  const down = nodes.filter((node) => stateOf(node) === 'down').length
+  return Object.entries({ ...counts, unknown: counts.unknown - down, down })
     .filter(([, count]) => count > 0)
     .map(([health, count]) => `${count} ${labels[health] ?? health}`)
     .join(', ')

@@ -2,15 +2,20 @@ import { advice } from '../../base/core/advice.ts'
 import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 import { formatTable } from './output.ts'
 
-/** The lines of `status`. */
-export function outageLines(outage: OutageReadiness | undefined): string[] {
+/**
+ * The lines of `status`.
+ * @param isFailing a pull fails. The count omits images that have never run, so it would read as an all-clear.
+ */
+export function outageLines(outage: OutageReadiness | undefined, isFailing: boolean): string[] {
   if (outage === undefined) return []
   const { inUse, ready, unknown, notReady, unreportedNodes = 0 } = outage
   const [fix, ...others] = new Set(notReady.map((one) => one.fix))
+  const start = 'start on another node without their registry'
+  const cannot = isFailing ? `of ${inUse} images in use cannot ${start}` : 'cannot'
   return [
-    inUse > 0 && `${ready} of ${inUse} images in use can start on another node without their registry`,
+    inUse > 0 && !isFailing && `${ready} of ${inUse} images in use can ${start}`,
     notReady.length > 0 &&
-      `${notReady.length} cannot; ${others.length === 0 ? fix : 'the command images lists the fixes'}`,
+      `${notReady.length} ${cannot}; ${others.length === 0 ? fix : 'the command images lists the fixes'}`,
     unknown > 0 && `${unknown} not examined yet`,
     unreportedNodes > 0 &&
       `the count may lack the unshared images of ${unreportedNodes} older or unresponsive nodes`,

@@ -14,7 +14,7 @@ async function factsOf(fields: object, status = 200) {
   return facts ?? assert.fail()
 }
 
-it("requests only this node's pods, with a consistent read", async () => {
+it("requests only this node's pods, with a consistent read, unless a report needs others", async () => {
   const requests: string[] = []
   const send = async (method: string, path: string) => {
     requests.push(`${method} ${decodeURIComponent(path)}`)
@@ -23,9 +23,11 @@ it("requests only this node's pods, with a consistent read", async () => {
   const list = podLister(send, 'node-1', signal)
   await list()
   await list({ namespace: 'shop', name: 'api' })
+  await list(undefined, { node: 'node-2', mayBeStale: true })
   assert.deepEqual(requests, [
     'GET /api/v1/pods?fieldSelector=spec.nodeName=node-1',
     'GET /api/v1/namespaces/shop/pods?fieldSelector=spec.nodeName=node-1,metadata.name=api',
+    'GET /api/v1/pods?fieldSelector=spec.nodeName=node-2&resourceVersion=0',
   ])
 })
 

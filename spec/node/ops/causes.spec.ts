@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { ClusterHealthView } from '../../../lib/base/core/activity-view.ts'
+import type { Member } from '../../../lib/base/core/peer.ts'
 import { problem, problemCatalog } from '../../../lib/base/core/problems.ts'
 import { decodeLoadMessage, encodeLoadMessage, type NodeLoad } from '../../../lib/mirror/activity/load.ts'
 import { causesOf, clusterOf } from '../../../lib/node/ops/page/causes.js'
 import { groupProblems } from '../../../lib/node/ops/page/problem-groups.js'
+import { contactLines } from '../../../lib/node/status/contact-lines.ts'
+import { strandedPods } from '../../../lib/node/status/stranded-pods.ts'
 import { clusterText } from '../../../lib/tools/cli/cluster-status.ts'
 import { fakeMember } from '../../support/fake-cluster.ts'
 import { fakeClusterHealth, fakeLoad } from '../../support/fake-health.ts'
@@ -97,6 +100,53 @@ describe('a report that was shortened for a datagram', () => {
     const [node] = clusterWith([fakeLoad(), inDatagram(fakeLoad(codes, 'x'.repeat(100)))]).nodes
     assert.deepEqual([node?.problems.length, node?.omittedCodes], [20, 10])
   })
+})
+
+describe('a node that is down', () => {
+  it('is an incident with its pods, which are requested once for several viewers', async () => {
+    const requested: unknown[] = []
+    const pod = { namespace: 'shop', uid: '', pullSecrets: [], images: [], pullErrors: [] }
+    const withPods = strandedPods(
+      async (_, options) => {
+        requested.push(options?.node)
+        return ['web', 'job'].map((name) => ({ ...pod, name, isFinished: name === 'job' }))
+      },
+      { wallMs: () => 0, monotonicMs: () => 0 },
+    )
+    const view = fakeClusterHealth({ 'node-2': 'dead', 'node-3': [] })
+    const [cluster] = await Promise.all([withPods(view), withPods(view)])
+    assert.deepEqual([requested, causes(cluster)[0]?.pods], [['node-2'], ['shop/web']])
+    assert.match(clusterText(cluster), /^incident: +1 node/m)
+    assert.doesNotMatch(clusterText(cluster), /unknown/)
+  })
+
+  it('has the time of its own failure, although an earlier machine had its name', () => {
+    const [earlier, later] = ['earlier', 'later'].map((name, index) => {
+      const { record, ...member } = fakeMember(name)
+      const sinceMs = Date.now() - (2 - index) * 3_600_000
+      return { ...member, record: { ...record, name: 'node-2' }, state: 'dead' as const, sinceMs }
+    }) as [Member, Member]
+    const reportOn = (...members: Member[]) =>
+      contactLines({
+        members,
+        connectionFailures: [],
+        asked: [],
+        lastSeenAgoMs: () => undefined,
+        isJoined: false,
+        isRevoked: () => false,
+        nowMs: Date.now(),
+      })
+    const [expected] = reportOn(later)
+    assert.deepEqual(reportOn(later, earlier), [expected])
+    const own = loadWith([...reportOn(earlier), ...reportOn(later)])
+    assert.equal(fakeClusterHealth({}, { peers: [later, earlier], own }).nodes[0]?.symptom, expected?.message)
+  })
+})
+
+it('no count of available images stands beside a failing pull', () => {
+  const outage = { inUse: 12, ready: 12, unknown: 0, neededAtStartup: 0, notReady: [] }
+  const shown = [0, 1].map((images) => clusterText({ ...fakeOutage(1, images), outage }).includes('12 of 12'))
+  assert.deepEqual(shown, [true, false])
 })
 
 describe('other problems', () => {

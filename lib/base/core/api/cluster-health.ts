@@ -1,4 +1,4 @@
-import { problemParts, severities } from '../problems.ts'
+import { podName, problemParts, severities } from '../problems.ts'
 import { memberState, prefetchStates } from './enums.ts'
 import { choice, flag, list, nullable, number, object, optional, text, time } from './shape.ts'
 import { clusterUpstream } from './upstream.ts'
@@ -33,6 +33,8 @@ export const nodeHealth = object(
     symptom: optional(text),
     /** The same in separate fields. Absent up to 0.13.0. */
     finding: optional(object({ summary: text, cause: text, fix: text })),
+    /** For the first four nodes that are down: up to 100 of their pods. Absent unless Starling may list pods, and up to 0.13.0. */
+    pods: optional(list(podName)),
     /** Identifies the chart values that the node has loaded. Absent without the chart, and up to 0.6.0. */
     configRevision: optional(text),
     /** The space of its kept copies. Absent without `keep` and `keepUsed`, and up to 0.8.0. */

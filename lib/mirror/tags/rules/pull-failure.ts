@@ -3,6 +3,7 @@
 import { advice } from '../../../base/core/advice.ts'
 import type { Obstacle } from '../../../base/core/lookup.ts'
 import { withoutProxyHint } from '../../../base/core/proxy-hint.ts'
+import { someOf } from '../../../base/core/some-of.ts'
 import type { TagCheck } from '../../../base/core/tag-check.ts'
 
 export type FailureFacts = {
@@ -20,6 +21,26 @@ export type FailureFacts = {
     }
 )
 
+/** What the cluster knows about the repository of a failing image. */
+export interface RepositoryFacts {
+  /** The cluster has builds of it, and none is public. */
+  readonly isPrivate: boolean
+  readonly tags: readonly string[]
+}
+
+/** A pod that waits for the image. */
+export interface Puller {
+  /** Its pull secrets, as `NAMESPACE/NAME`. */
+  readonly secrets: readonly string[]
+  /** The registry's response, if containerd's error shows it. From 2.1, that error omits a 404, and any failure of a token service. */
+  readonly response: 'refused' | 'missing' | undefined
+}
+
+export interface Circumstances {
+  readonly repository?: RepositoryFacts
+  readonly puller?: Puller | undefined
+}
+
 export interface Diagnosis {
   readonly reason: string
   /** One next step. It does not name the image, so that images with the same cause share it. */
@@ -35,12 +56,29 @@ const explainFix = () => `run ${advice.command('explain IMAGE')}`
 const eventsFix = () =>
   advice.either({ pod: "read containerd's error in the pod's events", host: "read containerd's error" })
 const secret = () => advice.either({ pod: "the pod's imagePullSecrets", host: "the pull's credentials" })
-const importFix = () =>
-  `import an archive with ${advice.command('import FILE')}${advice.either({ pod: ', but not a private image: every pod may pull an import', host: '' })}`
-const waitOrImport = () => `wait for the registry, or ${importFix()}`
+const importFix = () => `import an archive with ${advice.command('import FILE')}`
+/** The kubelet's backoff would otherwise delay the effect of a fix by up to five minutes. */
+const thenRetry = () => advice.either({ pod: '; then delete the pod to retry at once', host: '' })
 
-/** @param state the registry's current state on this node, which may have changed since the failure */
-export function diagnose(facts: FailureFacts, state: 'down' | 'recovered' | 'other'): Diagnosis {
+/** In Kubernetes, every pod may pull an import, so that is no fix for a private image. */
+function waitOrImport({ repository, puller }: Circumstances): string {
+  const wait = 'wait for the registry'
+  const mayBePrivate = repository?.isPrivate || puller?.secrets.length
+  return advice.either({
+    pod: mayBePrivate ? wait : `${wait}, or if the image is public, ${importFix()}`,
+    host: `${wait}, or ${importFix()}`,
+  })
+}
+
+/**
+ * A reason describes the last attempt, and never the registry's current state, about which another node may know better.
+ * @param state the registry's current state on this node, which may have changed since the failure
+ */
+export function diagnose(
+  facts: FailureFacts,
+  state: 'down' | 'recovered' | 'other',
+  known: Circumstances = {},
+): Diagnosis {
   const { registry } = facts
   const hasFailed = facts.step === 'name' && (facts.check.state === 'down' || 'page' in facts.check)
   if (hasFailed && state === 'recovered') {
@@ -48,22 +86,22 @@ export function diagnose(facts: FailureFacts, state: 'down' | 'recovered' | 'oth
       pod: 'wait up to five minutes for the kubelet to retry, or delete the pod',
       host: 'pull it again',
     })
-    return {
-      reason: `${registry} was down at the last attempt, and has recovered`,
-      fix,
-      needsRegistry: false,
-    }
+    return { reason: `the last attempt was during an outage of ${registry}`, fix, needsRegistry: false }
   }
   const needsRegistry = hasFailed || state === 'down'
-  if (facts.step !== 'name') return { ...ofPart(facts, needsRegistry), needsRegistry }
-  return { ...(needsRegistry ? inOutage(facts) : withRegistry(facts)), needsRegistry }
+  if (facts.step !== 'name') return { ...ofPart(facts, needsRegistry, known), needsRegistry }
+  return { ...(needsRegistry ? inOutage(facts, known) : withRegistry(facts, known)), needsRegistry }
 }
 
-function ofPart({ registry, step, isHeld }: FailureFacts, isDown: boolean): Explanation {
+function ofPart(
+  { registry, step, isHeld }: FailureFacts,
+  isDown: boolean,
+  known: Circumstances,
+): Explanation {
   const part = step === 'layer' ? 'one of its layers' : 'its manifest'
   const missing = step === 'layer' ? 'one of its layers is missing on every node' : `no node has ${part}`
   const reason = isHeld ? `no peer has served ${part}` : missing
-  if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport() }
+  if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport(known) }
   return {
     reason: `${reason}, and ${registry} does not serve it`,
     fix:
@@ -73,10 +111,10 @@ function ofPart({ registry, step, isHeld }: FailureFacts, isDown: boolean): Expl
   }
 }
 
-function inOutage({ isHeld, isPrivate, obstacle }: NameFacts): Explanation {
+function inOutage({ isHeld, isPrivate, obstacle }: NameFacts, known: Circumstances): Explanation {
   // A namespace's build may have lost its tag, so an obstacle counts even if the name is not held.
   if (obstacle !== undefined) return obstacle
-  if (!isHeld) return { reason: 'no node has the image', fix: waitOrImport() }
+  if (!isHeld) return { reason: 'no node has the image', fix: waitOrImport(known) }
   if (!isPrivate) return { reason: 'no build in the cluster suits the pull', fix: explainFix() }
   return {
     reason: 'the image counts as private, so only its registry can authorize the pull',
@@ -84,24 +122,50 @@ function inOutage({ isHeld, isPrivate, obstacle }: NameFacts): Explanation {
   }
 }
 
-function withRegistry({ registry, check, isHeld, obstacle }: NameFacts): Explanation {
-  // Starling has no credentials, so it cannot tell a refused secret from a registry that fails after the login.
-  const ifBroken =
-    obstacle?.ifBroken === undefined ? '' : `; if the registry is broken instead, ${obstacle.ifBroken}`
+/**
+ * Starling has no credentials, so a registry that requires them responds alike to a wrong name, a deleted tag and a refused secret.
+ * Unless the pod's error shows which it is, the fix begins with the likeliest.
+ */
+function ofRejection(
+  host: string,
+  { check, isHeld, obstacle }: NameFacts,
+  { repository, puller }: Circumstances,
+): Explanation {
+  const { secrets, response } = puller ?? {}
+  const named = secrets?.length ? `the pull secret ${someOf(secrets, 3)}` : undefined
+  const credentials = named ?? (secrets ? 'a pull without imagePullSecrets' : secret())
+  const renew =
+    secrets?.length === 0
+      ? 'give the pod valid imagePullSecrets'
+      : `renew ${named ? 'that secret' : secret()}`
+  const otherwise = (condition: string) =>
+    obstacle?.ifBroken === undefined ? '' : `; ${condition}, ${obstacle.ifBroken}`
+  if (response === 'refused')
+    return {
+      reason: `${host} has refused ${credentials}`,
+      fix: `${renew}${thenRetry()}${otherwise('if the registry refuses valid credentials')}`,
+    }
+  // Some registries hide a private image behind 404.
+  const isMissing = response === 'missing' || check.state === 'missing'
+  const refusal = isMissing ? `hides it from ${credentials}` : `refuses ${credentials}`
+  if (isHeld)
+    return {
+      reason: `${host} has deleted the image, or ${refusal}`,
+      fix: `push the image again if the registry lacks it, or else ${renew}${thenRetry()}${otherwise("to start it from the cluster's copy instead")}`,
+    }
+  const tags = repository?.tags.length ? `; the cluster has only the tags ${someOf(repository.tags)}` : ''
+  return {
+    reason: `${host} has no such image, or ${refusal}${tags}`,
+    fix: `correct the image's name or tag, or push the image; if it exists, ${renew}`,
+  }
+}
+
+function withRegistry(facts: NameFacts, known: Circumstances): Explanation {
+  const { registry, check, isHeld, obstacle } = facts
   switch (check.state) {
     case 'refused':
-    case 'missing': {
-      const host = check.mirror ?? registry
-      if (check.state === 'missing')
-        return {
-          reason: `${host} is up, but lacks the image or hides it`,
-          fix: `check the image's name and tag, and for a private image ${secret()}${ifBroken}`,
-        }
-      return {
-        reason: `${host} is up and requires credentials, but containerd's pull has failed there`,
-        fix: `renew ${secret()}, and check that the image ${isHeld ? 'still exists' : 'has that name'}${ifBroken}`,
-      }
-    }
+    case 'missing':
+      return ofRejection(check.mirror ?? registry, facts, known)
     case 'served':
       return {
         reason: `${registry} serves the image to Starling, but not to containerd`,
@@ -110,7 +174,9 @@ function withRegistry({ registry, check, isHeld, obstacle }: NameFacts): Explana
     case 'no-upstream':
       return {
         reason: `containerd has no endpoint for ${registry}`,
-        fix: isHeld ? explainFix() : importFix(),
+        fix: isHeld
+          ? explainFix()
+          : `${importFix()}${advice.either({ pod: ', which every pod may then pull', host: '' })}`,
       }
     default:
       return {

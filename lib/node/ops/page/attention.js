@@ -22,20 +22,21 @@ export function attention(causes, domain) {
   }
   const rowIn =
     (/** @type {Cause} */ { registry }) =>
-    (/** @type {Failure} */ { images, nodes, reason, fix }) =>
+    (/** @type {Failure} */ { images, pods, nodes, reason, fix }) =>
       h(
         'div.failure',
         { 'data-key': reason },
         imageList(
           images.map((image) => (registry ? image.replace(`${registry}/`, '') : image)),
           onNodes(nodes, images.length > 1 ? 1 : 2),
+          podList(pods),
         ),
         h('p', {}, h('b', {}, 'Reason: '), reason),
         fixLine(fix),
       )
   const open = Math.floor(maxOpenFailures / causes.filter(({ failures }) => failures.length > 0).length) || 1
   return causes.map((cause) => {
-    const { code, title, nodes, details, fixes, failures } = cause
+    const { code, title, nodes, pods = [], details, fixes, failures } = cause
     const row = rowIn(cause)
     const rest = failures.slice(open)
     const more = `${counted(rest.flatMap(({ images }) => images).length, 'more image')}, for ${counted(rest.length, 'other reason')}`
@@ -44,6 +45,7 @@ export function attention(causes, domain) {
       { 'data-key': `${code} ${title} ${details[0]}` },
       h('div', {}, h('h2', {}, withLocalTimes(title)), ' ', onNodes(nodes), h('code.code', {}, code)),
       details.length > 0 && h('p', {}, withLocalTimes(details.join('; '))),
+      podList(pods, 8),
       fixes.map(fixLine),
       failures.slice(0, open).map(row),
       rest.length > 0 && h('details', {}, h('summary', {}, more), rest.map(row)),
@@ -55,18 +57,32 @@ export function attention(causes, domain) {
 const fixLine = (fix) => h('p', {}, h('b', {}, 'Fix: '), fix)
 
 /**
+ * @param {readonly string[]} pods
+ * @param {number} [most]
+ */
+const podList = (pods, most = 3) =>
+  pods.length > 0 &&
+  h(
+    'p.pods',
+    { title: someOf(pods, 100) },
+    h('b', {}, pods.length === 1 ? 'Pod: ' : 'Pods: '),
+    someOf(pods, most),
+  )
+
+/**
  * Shows the first image, and the others on request.
  * @param {readonly string[]} images
  * @param {Element | false} where
+ * @param {Element | false} pods
  */
-function imageList(images, where) {
+function imageList(images, where, pods) {
   const [first, ...others] = images.map(shortDigests)
-  if (others.length === 0) return h('div', {}, h('b.images', {}, first), h('div', {}, where))
+  if (others.length === 0) return h('div', {}, h('b.images', {}, first), pods, h('div', {}, where))
   const list = h(
     'ul',
     {},
     others.map((image) => h('li', {}, image)),
   )
   const summary = h('summary', {}, `${counted(images.length, 'image')} in total `, where)
-  return h('div', {}, h('b.images', {}, first), h('details', {}, summary, list))
+  return h('div', {}, h('b.images', {}, first), pods, h('details', {}, summary, list))
 }

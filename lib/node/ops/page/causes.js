@@ -23,6 +23,7 @@ import { counted, someOf } from './words.js'
  * @property {string} title
  * @property {string} [registry] the registry that is down
  * @property {readonly string[]} nodes the nodes that report it
+ * @property {string[]} [pods] the pods on nodes that are down, as `NAMESPACE/NAME`
  * @property {string[]} details
  * @property {string[]} fixes
  * @property {Failure[]} failures
@@ -58,6 +59,8 @@ const namesOf = (/** @type {readonly { name: string }[]} */ all) => distinct(all
 /** A first word with other characters than letters may be a name, which keeps its case. */
 const asTitle = (/** @type {string} */ text) =>
   text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase())
+const forPods = (/** @type {readonly string[]} */ pods) =>
+  pods.length > 0 ? ` for ${counted(new Set(pods).size, 'pod')}` : ''
 const isDown = (/** @type {NodeHealthView} */ node) => node.unknownReason === 'down'
 const downIn = (/** @type {ClusterHealthView} */ { upstreams = [] }) =>
   upstreams.filter(({ state }) => state === 'down')
@@ -131,6 +134,9 @@ function outageCause(view, reports, elsewhere, timeText) {
   const proxyAdvice = view.mayNeedProxy
     ? '; if containerd reaches it through a proxy, set the same HTTPS_PROXY for Starling'
     : ''
+  const retryAdvice = failures.some(({ pods }) => pods.length > 0)
+    ? '; then delete the failing pods to retry at once'
+    : ''
   return cause({
     code: 'REGISTRY_UNREACHABLE',
     registry,
@@ -143,7 +149,7 @@ function outageCause(view, reports, elsewhere, timeText) {
       ...distinct(notes.map((note) => note.cause)),
     ],
     fixes: [
-      `Restore the registry, or the network to it${proxyAdvice}`,
+      `Restore the registry, or the network to it${proxyAdvice}${retryAdvice}`,
       ...distinct(notes.map(({ fix }) => fix)),
     ],
     failures,
@@ -170,7 +176,7 @@ function failuresOf(reports) {
 /** @param {Failure[]} failures */
 function pullCauses(failures) {
   const { size } = new Set(failures.flatMap(({ images }) => images))
-  const title = `${counted(size, 'image')} cannot be pulled`
+  const title = `${counted(size, 'image')} cannot be pulled${forPods(failures.flatMap(({ pods }) => pods))}`
   return size === 0 ? [] : [cause({ code: 'PULL_FAILING', title, failures })]
 }
 
@@ -179,8 +185,9 @@ function pullCauses(failures) {
  * @param {readonly NodeHealthView[]} down
  */
 function downCauses(down) {
-  const described = down.map(({ name, symptom, finding, problems: [missing] }) => ({
+  const described = down.map(({ name, symptom, finding, pods = [], problems: [missing] }) => ({
     name,
+    pods: podsOf({ pods }),
     code: missing?.code ?? 'PEER_DOWN',
     finding: finding ? `${finding.summary}: ${finding.cause}` : (symptom ?? missing?.message),
     fix: (finding ?? missing)?.fix ?? 'Check that machine and its Starling log',
@@ -193,6 +200,7 @@ function downCauses(down) {
       title:
         same.length === 1 ? `The node ${same[0]?.name} is down` : `${counted(same.length, 'node')} are down`,
       nodes: same.length === 1 ? [] : namesOf(same),
+      pods: distinct(same.flatMap(({ pods }) => pods)),
       details: findings.length > 2 ? [] : findings,
       fixes: [fix],
     })
@@ -267,11 +275,13 @@ function unknownCauses(nodes) {
 }
 
 /**
- * Two sentences that only count: which registries are down, which is empty if none is, and whether pulls work.
+ * Sentences that only count: the registries and the nodes that are down, each empty if none is, and whether pulls work.
  * @param {ClusterHealthView} cluster
  */
 export function incidentWords(cluster) {
   const down = downIn(cluster)
+  const downNodes = cluster.nodes.filter(isDown).length
+  const pods = reportsOf(cluster.nodes).flatMap(podsOf)
   const images = new Set([
     ...(cluster.upstreams ?? []).flatMap(({ failingPulls }) => failingPulls),
     ...reportsOf(cluster.nodes).flatMap(({ images = [] }) => images),
@@ -285,7 +295,7 @@ export function incidentWords(cluster) {
   )
   const what =
     images.size > 0
-      ? `${isShortened ? 'At least ' : ''}${counted(images.size, 'image')} cannot be pulled`
+      ? `${isShortened ? 'At least ' : ''}${counted(images.size, 'image')} cannot be pulled${forPods(pods)}`
       : 'Pulls fail'
   const isFailing = images.size + failing > 0
   // Starling does not see a pull that fails inside containerd.
@@ -294,6 +304,7 @@ export function incidentWords(cluster) {
   const state = isFailing ? `${what}${failing > 0 ? ` on ${counted(failing, 'node')}` : ''}.` : otherwise
   return {
     registries: down.length === 0 ? '' : `${counted(down.length, 'registry is', 'registries are')} down.`,
+    nodes: downNodes === 0 ? '' : `${counted(downNodes, 'node is', 'nodes are')} down.`,
     pulls:
       served > 0 && !isFailing && full === 0
         ? `${state} The cluster has served ${counted(served, 'pull')}.`

@@ -1,7 +1,7 @@
 import { answer } from './answer.js'
 import { ApiError, getIfSupported, getJson } from './api.js'
 import { attention } from './attention.js'
-import { causesOf, clusterOf } from './causes.js'
+import { causesOf, clusterOf, incidentWords } from './causes.js'
 import { byId, h, update } from './dom.js'
 import { flock, versionsText } from './flock.js'
 import { copiesOf, imageTable, isSingleCopy } from './images.js'
@@ -58,7 +58,7 @@ function show(next) {
   byId('attention-part').hidden = causes.length === 0
   update(byId('attention'), attention(causes, domain))
   update(byId('shares'), cluster === null ? null : sharesBar(cluster))
-  update(byId('outage'), outageCount(next.outage))
+  update(byId('outage'), outageCount(next.outage, incidentWords(health).isFailing))
   showEvents(next)
   update(byId('traffic-title'), `Pull traffic on ${status.name}`)
   update(

@@ -8,13 +8,16 @@ const maxListed = 5
 /**
  * Shows how many images in use could start without their registry, and the fixes for the others.
  * @param {OutageReadiness | null} outage
+ * @param {boolean} isFailing a pull fails. The count omits images that have never run, so it would read as an all-clear.
  */
-export function outageCount(outage) {
+export function outageCount(outage, isFailing) {
   if (outage === null || outage.inUse === 0) return null
   const { inUse, ready, notReady } = outage
+  if (isFailing && notReady.length === 0) return null
+  const shown = isFailing ? notReady.length : ready
   const count = [
-    h('strong', {}, `${ready.toLocaleString('en')} of ${counted(inUse, 'image')} in use`),
-    ' can start on another node without their registry.',
+    h('strong', {}, `${shown.toLocaleString('en')} of ${counted(inUse, 'image')} in use`),
+    ` ${isFailing ? 'cannot' : 'can'} start on another node without their registry.`,
   ]
   if (notReady.length === 0) return h('p', {}, count)
   const rows = notReady

@@ -114,6 +114,7 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
   const storeText = [store.kind, store.version, store.state, store.problem].filter(
     (part) => part !== undefined,
   )
+  const isFailing = status.problemDetails?.some(({ code }) => code === 'PULL_FAILING') === true
   const facts = formatFacts([
     ['node', `${status.name}${status.zone === '' ? '' : ` in zone ${status.zone}`} (${status.role})`],
     ['peer id', status.peerId],
@@ -137,7 +138,7 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
     ['keep', status.keep === undefined ? [] : keepText(status.keep)],
     ['prefetches', prefetchLines(status.prefetches)],
     ['registries', upstreamLines(status.upstreams)],
-    ['in an outage', outageLines(status.outage)],
+    ['in an outage', outageLines(status.outage, isFailing)],
     ['certificates', status.certificates.map(({ name, notAfter }) => `${name} until ${notAfter}`)],
     ['problems', status.problems.length > 0 ? problemLines(status) : 'none'],
   ])

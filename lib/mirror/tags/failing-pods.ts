@@ -1,0 +1,67 @@
+import type { ManifestName } from '../../adapters/upstream/registry-client.ts'
+import type { ListPods, PodFacts } from '../../base/core/pods.ts'
+import type { Clock } from '../../base/core/ports.ts'
+import { within } from '../../base/system/within.ts'
+import { isSameName, pullingPods } from '../access/rules/pulling-pods.ts'
+
+const intervalMs = 10_000
+const listingMs = 10_000
+/** A cached list may lack a new pod, and a manual pull has none. So a failure without a pod is reported for this long. */
+const withoutPodMs = 30_000
+
+export interface PodFailure {
+  readonly name: ManifestName
+  /** The last failed attempt, by the wall clock. */
+  readonly atMs: number
+  /** The pods that waited for the image at the last listing. */
+  pods: readonly PodFacts[]
+}
+
+export interface FailingPodsOptions<Failure> {
+  readonly listPods: ListPods
+  readonly failures: () => readonly Failure[]
+  /** Called for a failure for which no pod waits any more. */
+  readonly end: (failure: Failure) => void
+  readonly clock: Clock
+}
+
+/** Keeps the pods of each failed pull current. It lists the node's pods only while a pull is failing. */
+export class FailingPods<Failure extends PodFailure> {
+  readonly #options: FailingPodsOptions<Failure>
+  #isFollowing = false
+
+  constructor(options: FailingPodsOptions<Failure>) {
+    this.#options = options
+  }
+
+  /** Call after each failure. */
+  follow(): void {
+    if (!this.#isFollowing) void this.#look()
+  }
+
+  async #look(): Promise<void> {
+    const { listPods, failures, end, clock } = this.#options
+    const before = new Set(failures().map(({ atMs }) => atMs))
+    this.#isFollowing = before.size > 0
+    if (!this.#isFollowing) return
+    // Without a response, the pods are unknown, so each failure lasts until it expires.
+    const all = await within(listingMs, listPods(undefined, { mayBeStale: true })).catch(() => undefined)
+    for (const failure of all === undefined ? [] : failures()) {
+      const pods = podsOf(all ?? [], failure.name)
+      const isOver = failure.pods.length > 0 || clock.wallMs() - failure.atMs >= withoutPodMs
+      if (pods.length > 0) failure.pods = pods
+      // A failure during the listing may belong to a pod that the list lacks.
+      else if (isOver && before.has(failure.atMs)) end(failure)
+    }
+    setTimeout(() => this.#look(), intervalMs).unref()
+  }
+}
+
+/** A pod's status shows a failure some seconds late. Until one does, any pod that waits for the image may be the failing one. */
+function podsOf(all: readonly PodFacts[], name: ManifestName): PodFacts[] {
+  const { waiting } = pullingPods(all, name)
+  const failed = waiting.filter(({ images }) =>
+    images.some((image) => image.hasFailed && isSameName(image.name, name)),
+  )
+  return failed.length > 0 ? failed : waiting
+}
