@@ -11,7 +11,9 @@ import type {
   InstallFinding,
   NodeInspection,
 } from '../../../lib/tools/cluster-installer/plan/facts.ts'
+import { newNodesText } from '../../../lib/tools/cluster-installer/plan/new-node-values.ts'
 import { planInstall } from '../../../lib/tools/cluster-installer/plan/plan.ts'
+import type { ChartValues } from '../../../lib/tools/cluster-installer/plan/values.ts'
 import { readChart } from '../../../lib/tools/cluster-installer/release.ts'
 
 const chart = await readChart()
@@ -125,6 +127,16 @@ describe('a cluster with several platforms', () => {
       running,
     )
     assert.deepEqual([skipped, excusedNodes, usableNodes], [[], ['rocket'], ['linux']])
+  })
+
+  it('offers a boot entry for new nodes only where it works, and names its second step', () => {
+    const optionsIn = (values: ChartValues) => newNodesText(values).match(/bootEntry=true|boot-config|taint/g)
+    assert.deepEqual(
+      [{}, { startupTaint: true }, { bootEntry: true }, { containerd: { manageHosts: false } }].map(
+        optionsIn,
+      ),
+      [['bootEntry=true'], ['taint', 'bootEntry=true'], ['boot-config'], null],
+    )
   })
 
   it('names the nodes without the mirror apart from the others', () => {

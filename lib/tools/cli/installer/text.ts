@@ -7,6 +7,7 @@ import type { HelmRelease, InstallFacts, InstallPlan } from '../../cluster-insta
 import { keptText } from '../../cluster-installer/plan/keep-values.ts'
 import { layersText } from '../../cluster-installer/plan/layer-values.ts'
 import { droppedText } from '../../cluster-installer/plan/mirror-values.ts'
+import { newNodesText } from '../../cluster-installer/plan/new-node-values.ts'
 import { decidingNodes } from '../../cluster-installer/plan/node-support.ts'
 import { outageText } from '../../cluster-installer/plan/outage-values.ts'
 import type { PodEffect } from '../../cluster-installer/plan/pod-effect.ts'
@@ -56,6 +57,7 @@ export function planText(
     ['layers', layersText(effective, inspections)],
     ['kept images', keptText(effective)],
     ['prefetch', prefetchText(effective)],
+    ['new nodes', newNodesText(effective)],
     ['in an outage', outageText(effective)],
     ['CAs', when(effective.hostCAs, someOf(["each node's operating system", ...plan.caFiles]))],
     ['embedded mirror', when(plan.embeddedRegistries.length, 'stays on, after Starling')],
