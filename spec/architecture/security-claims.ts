@@ -153,6 +153,22 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'integration/repair',
     ],
   },
+  'boot-entry': {
+    'A boot key works on no other port, and lists nothing': ['wiring/boot'],
+    'The pods mount neither the key of the CA nor those of the clients': ['packaging/chart-boot'],
+  },
+  'boot-keys': {
+    'The registry authorizes each pull of a private image': ['mirror/access/http-main-rules'],
+    'A public-only key reads no private content': [
+      'mirror/access/http-main-rules',
+      'mirror/access/http-further-rules',
+    ],
+    'A revoked key is refused': ['wiring/boot', 'cluster/trust/boot-keys'],
+    'Peers keep half of the upload slots': ['mirror/registry/boot/boot-gate'],
+  },
+  'the-serving-node': {
+    'It sends only content, 404 or 503': ['wiring/boot', 'mirror/access/http-main-rules'],
+  },
   'with-join-tokens': {
     'A revoked node cannot return': ['integration/revocation', 'integration/ways-back'],
   },

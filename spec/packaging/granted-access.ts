@@ -120,7 +120,8 @@ export function listenersOf(objects: readonly RenderedObject[]): string[] {
   const tcp = Object.values<object>(config).flatMap((section) =>
     Object.entries(section ?? {}).flatMap(([key, address]) => (/listen$/i.test(key) ? `TCP ${address}` : [])),
   )
-  const all = [...tcp, ...(config.p2p.udp === false ? [] : [`UDP ${config.p2p.listen}`])]
+  const boot = config.boot === undefined ? [] : [`TCP *:${config.boot.port}`]
+  const all = [...tcp, ...boot, ...(config.p2p.udp === false ? [] : [`UDP ${config.p2p.listen}`])]
   // With kubelet certificates, the registry API listens on only one of the node's addresses.
   return all.map((listener) => listener.replace(/\[\$\{NODE_IP\}\]/, '*'))
 }

@@ -29,7 +29,7 @@ const recommended = ['--values', join(chart, 'recommended.yaml')]
 const everyOption = [
   ...recommended,
   '--set=prefetch.enabled=true,zoneFromNode=true,externalIP=true,startupTaint=true,ports.plain=5004',
-  '--set=containerd.dockerCerts=true,trust.certificates=kubelet,retainLayers=true,lazyPulls=true',
+  '--set=containerd.dockerCerts=true,trust.certificates=kubelet,retainLayers=true,lazyPulls=true,bootEntry=true',
 ]
 
 const renderings = new Map<string, Promise<RenderedObject[]>>()
