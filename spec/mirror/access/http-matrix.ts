@@ -2,9 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { bootPaths } from '../../../lib/base/core/boot-entry.ts'
 import { secondEntryPath } from '../../../lib/base/core/mirror-header.ts'
 import { installed, installedSettings } from '../../support/installed.ts'
 import {
+  type ClientKey,
   image,
   type Mirror,
   otherRegistry,
@@ -29,14 +31,22 @@ const resolutions: readonly Request[] = [...byTag, 'HEAD manifest']
 const pull: readonly Request[] = [...resolutions, ...downloads]
 const all: readonly Request[] = [...pull, 'HEAD layer']
 
-const containerd = { root: '/v2', registry, repository, hasCertificate: true }
+const containerd = { root: '/v2', registry, repository, key: 'member' as ClientKey }
+const newNode = { ...containerd, root: bootPaths.first, key: 'full' as ClientKey }
+const publicKey = { ...newNode, key: 'public' as ClientKey }
 const clients = {
   containerd,
   /** Containerd, after it has failed at the registry. This entry only resolves names. */
   secondEntry: { ...containerd, root: secondEntryPath },
-  withoutCertificate: { ...containerd, hasCertificate: false },
+  withoutCertificate: { ...containerd, key: 'none' as ClientKey },
   publicRepository: { ...containerd, repository: 'open/app' },
   otherRegistry: { ...containerd, registry: otherRegistry },
+  /** A containerd whose node has no Starling yet. */
+  newNode,
+  newNodeInPublicRepository: { ...newNode, repository: 'open/app' },
+  publicKey,
+  publicKeyInPublicRepository: { ...publicKey, repository: 'open/app' },
+  publicKeyInOtherRegistry: { ...publicKey, registry: otherRegistry },
 }
 type Served = Partial<Record<keyof typeof clients, readonly Request[]>>
 
@@ -46,6 +56,11 @@ const closed: Served = {
   withoutCertificate: [],
   publicRepository: [],
   otherRegistry: [],
+  newNode: downloads,
+  newNodeInPublicRepository: [],
+  publicKey: [],
+  publicKeyInPublicRepository: [],
+  publicKeyInOtherRegistry: [],
 }
 const open = { repositories: [`${registry}/open`, otherRegistry] }
 const list = { private: [`${registry}/team`] }
@@ -73,7 +88,7 @@ export const mainRules: readonly Rule[] = [
 ]
 
 export const furtherRules: readonly Rule[] = [
-  ['without private images', { keys: {}, statuses: [401, 401] }, { withoutCertificate: all }],
+  ['without private images', { keys: {}, statuses: [401, 401] }, { withoutCertificate: all, publicKey: all }],
   ['on the private list', { keys: list, statuses: [200, 200] }, closed],
   [
     'in a public repository',
@@ -87,9 +102,17 @@ export const furtherRules: readonly Rule[] = [
     { keys: credentials(), statuses: [200, 401] },
     { secondEntry: resolutions },
   ],
-  ['that is public under auto', { keys: auto, statuses: [200, 200] }, { containerd: all }],
+  [
+    'that is public under auto',
+    { keys: auto, statuses: [200, 200] },
+    { containerd: all, newNode: all, publicKey: all },
+  ],
   ['that is no longer public under auto', { keys: auto, statuses: [200, 401] }, closed],
-  ['from an import', { keys: credentials(), statuses: [401, 401], isImport: true }, { containerd: pull }],
+  [
+    'from an import',
+    { keys: credentials(), statuses: [401, 401], isImport: true },
+    { containerd: pull, newNode: pull },
+  ],
   [
     'from an unshared import',
     { keys: credentials({ imports: false }), statuses: [401, 401], isImport: true },
@@ -104,7 +127,7 @@ export const furtherRules: readonly Rule[] = [
   [
     'that is public in an outage, during one',
     { keys: credentials({ duringOutage: true }), statuses: [401, 503] },
-    { secondEntry: resolutions },
+    { secondEntry: resolutions, publicKey: [] },
   ],
   [
     'for its namespace, without an outage',
@@ -120,7 +143,7 @@ async function isServed(
 ): Promise<boolean> {
   const [method, part] = request.split(' ') as [string, keyof typeof paths]
   const path = `${client.root}/${client.repository}/${paths[part]}?ns=${client.registry}`
-  const status = await mirror.request(method, path, client.hasCertificate)
+  const status = await mirror.request(method, path, client.key)
   // Containerd would send its credentials after a 401.
   assert.ok([200, 404, 424].includes(status), `${method} ${path} returned ${status}`)
   return status === 200

@@ -3,12 +3,16 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
+import { Agent } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
 import { accessSettings, tagRules } from '../../../lib/base/config/tag-policy.ts'
+import type { BootKeyKind } from '../../../lib/base/core/boot-entry.ts'
 import { unknownHosts } from '../../../lib/base/core/hosts-snapshot.ts'
 import { hasCandidates } from '../../../lib/base/core/lookup.ts'
+import type { Endpoint } from '../../../lib/base/core/peer.ts'
 import { userIdOf } from '../../../lib/base/core/pods.ts'
+import { askBootEntry, createBootKeys, openBootEntry } from '../../support/boot-entry.ts'
 import { configWith } from '../../support/fixtures.ts'
 import { buildImage } from '../../support/oci-image.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
@@ -25,6 +29,7 @@ const host = '127.0.0.1'
 const hosts = { ...unknownHosts, hasSecondEntry: () => true }
 const credentials =
   (await makeTestCluster({ nodes: [{ name: 'node', addresses: [host] }] })).get('node') ?? assert.fail()
+const bootKeys = await createBootKeys()
 const source = `${registry}/${repository}`
 const podIn = (namespace: string) => ({
   namespace,
@@ -46,9 +51,11 @@ export interface Situation {
   readonly namespace?: string
 }
 
+export type ClientKey = 'member' | 'none' | BootKeyKind
+
 export interface Mirror extends AsyncDisposable {
-  /** Returns the status. A client without a certificate uses the plain port. */
-  request(method: string, path: string, hasCertificate: boolean): Promise<number>
+  /** Returns the status. A client without a certificate uses the plain port, and one with a boot key the boot port. */
+  request(method: string, path: string, key: ClientKey): Promise<number>
 }
 
 export async function startHttpNodes({ keys, statuses, isImport, namespace }: Situation) {
@@ -115,15 +122,25 @@ export async function startHttpNodes({ keys, statuses, isImport, namespace }: Si
       const { plane, endpoint } = await startNodePlane(index)
       const plain = (await plane.listen([{ host, port: 0, plain: true }], { reusePort: false })).at(-1)
       const agent = keptAgent()
+      const bootAgent = new Agent({ keepAlive: true })
+      let boot: Endpoint | undefined
       return {
-        async request(method, path, hasCertificate) {
-          if (hasCertificate) return (await fetchFrom(endpoint, credentials, path, { method, agent })).status
+        async request(method, path, key) {
+          if (key === 'full' || key === 'public') {
+            boot ??= await openBootEntry(plane, bootKeys.data)
+            const response = await askBootEntry(boot, bootKeys[key], path, { method, agent: bootAgent })
+            await response.toArray()
+            return response.statusCode ?? 0
+          }
+          if (key === 'member')
+            return (await fetchFrom(endpoint, credentials, path, { method, agent })).status
           const response = await fetch(`http://${host}:${plain?.port}${path}`, { method })
           await response.arrayBuffer()
           return response.status
         },
         [Symbol.asyncDispose]() {
           agent.destroy()
+          bootAgent.destroy()
           return plane.stop(0)
         },
       }

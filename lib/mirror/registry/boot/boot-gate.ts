@@ -100,7 +100,11 @@ export class BootGate {
     if (unproven.length >= maxUnproven && upload.registryRate !== 0) return false
     const { address, exchange, connection } = upload
     const slot = uploads.halved().take(address)
-    if (slot === undefined) return false
+    if (slot === undefined) {
+      upload.isExcess = true
+      this.#judge(upload)
+      return false
+    }
     exchange.out.slot = slot
     exchange.out.pace = (bytes) => uploads.delayMs(address, bytes, now())
     exchange.out.maxWriteBytes = stepSizeBytes
