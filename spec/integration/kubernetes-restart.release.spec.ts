@@ -101,6 +101,22 @@ describe("the restart of Starling's pod", { skip }, () => {
     await reports(false)
   })
 
+  it('happens by itself after the host has deleted certs.d, as older versions of K3s do', async () => {
+    const [first, second] = nodes()
+    const certsDir = `${standardLayout.configDir}/certs.d`
+    const pod = await starlingPodOn(cluster, second)
+    await second.type('rm', '-rf', certsDir)
+    await eventually(
+      async () => (await second.run('grep', ['-rq', 'starling mirror', certsDir])).code === 0,
+      waiting,
+    )
+    await allShare(cluster)
+    assert.equal(await starlingPodOn(cluster, second), pod)
+    const onPeer = 'images.test/team/after-deletion:1'
+    await importImage([first], onPeer, await sleepingImage('after the deletion'))
+    await pullOnceAnnounced(cluster, second, onPeer)
+  })
+
   it('is no longer protected after the uninstallation', async () => {
     const pins = async () =>
       (await Promise.all(nodes().map(imagesOn))).map((names) =>

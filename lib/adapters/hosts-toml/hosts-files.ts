@@ -1,10 +1,11 @@
-import { access, constants, lstat, readFile } from 'node:fs/promises'
+import { access, constants, lstat } from 'node:fs/promises'
 import { isAbsolute, join, resolve } from 'node:path'
 import type { ClientFiles } from '../../base/config/pem-files.ts'
 import { caProblem, clientProblem } from '../../base/config/pem-files.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { systemErrorCode } from '../../base/core/errors.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
+import { readMounts } from '../../base/system/mounts.ts'
 import type { HostEntry, RegistryHosts } from './host-entry.ts'
 import { type FoundFolder, finalTarget, originalHosts } from './hosts-lookup.ts'
 import { filesOf } from './registry-hosts.ts'
@@ -87,7 +88,8 @@ export async function visiblePaths(
   plan: RegistriesPlan,
   found: readonly FoundFolder[],
 ): Promise<(path: string) => boolean> {
-  const isHost = deploymentKind() === 'machine' && !(await isMounted(certsDir))
+  const isHost =
+    deploymentKind() === 'machine' && !(await readMounts()).some(({ point }) => point === certsDir)
   const isInside = (path: string) => path.startsWith(`${certsDir}/`)
   const hidden = new Set<string>()
   for (const path of new Set(found.flatMap((state) => originalFiles(certsDir, state)))) {
@@ -107,10 +109,4 @@ function originalFiles(certsDir: string, state: FoundFolder): string[] {
   return [...hosts, server]
     .flatMap(({ ca = [], client = [] }) => [...ca, ...client.flat()])
     .map((path) => resolve(certsDir, state.folder, path))
-}
-
-/** Whether the path is a mount point (proc_pid_mountinfo(5), fifth field). */
-async function isMounted(path: string): Promise<boolean> {
-  const mounts = await readFile('/proc/self/mountinfo', 'utf8').catch(() => '')
-  return mounts.split('\n').some((line) => line.split(' ')[4] === path)
 }

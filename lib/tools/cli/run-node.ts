@@ -1,3 +1,6 @@
+import type { NodeConfig } from '../../base/core/config.ts'
+import type { Logger } from '../../base/core/ports.ts'
+import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import { growHeapSlowly } from '../../base/system/memory/heap-growth.ts'
 import { mayTuneMemory } from '../../base/system/memory/tuning.ts'
 import { type CliContext, exitCodeOf } from './context.ts'
@@ -35,6 +38,7 @@ export async function runNode(
     graceMs: config.shutdownGraceMs,
     exitCodeOf,
     start: async (signal) => {
+      if (deploymentKind() === 'pod') await stopAfterLostMount(config, log)
       let pendingReason = (): string | undefined => 'Starling is still starting'
       void pod?.untaint(() => pendingReason(), log, signal)
       // A new node reaches the API server only once kube-proxy runs, and its pods may pull before that.
@@ -65,6 +69,18 @@ export async function runNode(
   context.setExitCode(code)
   // Whatever still holds the event loop open must not keep the service manager waiting.
   process.exit(code)
+}
+
+/** Older versions of K3s and RKE2 delete `certs.d` when they restart. Only a new container, which the kubelet starts, mounts the new directory. */
+async function stopAfterLostMount({ certsDir, store }: NodeConfig, log: Logger): Promise<void> {
+  const { watchMounts } = await import('../../base/system/mounts.ts')
+  const storePaths = store.type === 'containerd' ? [store.socket, store.contentPath ?? []].flat() : []
+  const stopWatching = await watchMounts([certsDir, ...storePaths], (path) => {
+    log.warn({ path }, 'the host has replaced a mounted directory; restarting the container')
+    process.kill(process.pid, 'SIGTERM')
+  })
+  // A second signal would end the shutdown early.
+  process.once('SIGTERM', stopWatching)
 }
 
 export const signalsHelp = `
