@@ -129,7 +129,8 @@ function withLinkedDirectory(state: State, all: readonly State[]): State {
   const name = state.link?.isDirectory ? finalTarget(all, state.folder) : undefined
   if (name === undefined) return state
   const target = byFolder(all).get(name)
-  if (target?.hosts === 'unusable') return { ...state, hosts: 'unusable' }
+  const hasBrokenLink = target?.link !== undefined && target.original === undefined
+  if (target?.hosts === 'unusable' || hasBrokenLink) return { ...state, hosts: 'unusable' }
   return {
     ...state,
     hosts: state.hosts === 'unusable' && state.problem === undefined ? 'absent' : state.hosts,

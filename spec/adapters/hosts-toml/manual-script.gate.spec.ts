@@ -20,9 +20,17 @@ const linkedFile: Step[] = [
   { do: 'link the file', from: 'a.test', in: 'c.test' },
   { do: 'change registries.yaml', to: 'all' },
 ]
+const withStray: Step[] = [
+  { do: 'write', in: '_default', text: 'cache', inPlace: false },
+  { do: 'change registries.yaml', to: 'all' },
+  { do: 'update', node: 0, killAt: undefined },
+  { do: 'leave a stray', in: 'c.test', name: 'hosts.toml.bak' },
+  { do: 'leave a stray', in: 'c.test', name: '.hosts.toml.swp' },
+]
 
 for (const [name, steps, losesBackups] of [
   ['with links', [...files, ...linkedFile], false],
+  ['with a backup in a directory that Starling created', withStray, false],
   ['without its backups', files, true],
 ] as const)
   it(`the manual's script restores a certs.d ${name}`, async () => {

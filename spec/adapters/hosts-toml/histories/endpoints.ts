@@ -32,7 +32,8 @@ function tablesIn(dir: string): [url: string, Table][] {
     const text = textAt(join(dir, 'hosts.toml'))
     if (text) {
       const { host = {}, server = '', ...settings } = parse(text) as Table
-      return [...Object.entries(host as Record<string, Table>), [String(server), settings]]
+      const hosts = Object.entries(host as Record<string, Table>)
+      if (hosts.every(([, table]) => typeof table === 'object')) return [...hosts, [String(server), settings]]
     }
   } catch {
     // Containerd ignores an invalid file.

@@ -67,6 +67,18 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
     { do: 'change the address', in: '_default' },
     update,
   ],
+  'two links form a loop': [
+    cache,
+    mirrorAll,
+    { do: 'link the file', from: 'a.test', in: 'c.test' },
+    { do: 'link the directory', from: 'c.test', in: 'a.test' },
+    update,
+  ],
+  'a complete file is appended to that of a paused node': [
+    { do: 'change registries.yaml', to: 'a with credentials' },
+    { do: 'pause', node: 0, killAt: undefined },
+    { do: 'create by appending', in: 'a.test' },
+  ],
   'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],
   'a second node replaces a linked file just before its backup': [
     cache,
