@@ -16,7 +16,13 @@ import { codeBlocks } from '../support/manual.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem, problemCodesOf } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
-import { release0110, release0120, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import {
+  release0110,
+  release0120,
+  release0130,
+  releasedBin,
+  skipWithoutReleased,
+} from '../support/released.ts'
 import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { type Lab, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
@@ -188,6 +194,70 @@ for (const release of skipLab === false ? await testedReleases() : []) {
       await sed('password-5', 'password-6')
       await cleanup()
       assert.equal(allText(), ownFile('password-6'))
+    })
+
+    it('files that containerd ignores keep a registry on _default, also after cleanup', async () => {
+      await starling().stop()
+      await rename(at(registry), at('_default'))
+      await writeFile(at('_default', 'hosts.toml'), ownFile('password-0').replace(/^server.*/, ''))
+      await starling().start()
+      await eventually(hasMirror, waits)
+      await writeFile(at(registry, '.hosts.toml.swp'), 'swap')
+      await cp(file(), `${file()}.bak`)
+      await cp(file(), at(registry, 'old', 'hosts.toml'))
+      await writeFile(at('_default', 'hosts.toml'), ownFile('password-1').replace(/^server.*/, ''))
+      await eventually(() => textAt(file()).includes('password-1'), waits)
+      await rm(at(registry, '.hosts.toml.swp'))
+      assert.deepEqual(await passwordsOfPull(), ['password-1'])
+      assert.equal(statSync(at(registry)).mode & 0o777, 0o755)
+      await starling().stop()
+      assert.deepEqual(await passwordsOfPull(), ['password-1'])
+      await cleanup()
+      assert.deepEqual(await passwordsOfPull(), ['password-1'])
+      assert.equal(globSync('_starling-kept.*/hosts.toml.bak', { cwd: at() }).length, 1)
+    })
+
+    it('repairs the directory of 0.13.0 that has a copy of its hosts.toml', {
+      skip: skipWithoutReleased(release0130),
+    }, async () => {
+      await starling().stop()
+      await rename(at(registry), at('_default'))
+      await writeFile(at('_default', 'hosts.toml'), ownFile('password-0').replace(/^server.*/, ''))
+      starling().bin = await releasedBin(release0130)
+      await starling().start()
+      await eventually(hasMirror, waits)
+      await cp(file(), `${file()}.bak`)
+      await eventually(() => !textAt(file()).includes(cacheUrl), waits)
+      await starling().stop()
+      assert.deepEqual(await passwordsOfPull(), [])
+      starling().bin = starlingBin
+      await starling().start()
+      await eventually(() => hasMirror() && (statSync(at(registry)).mode & 0o777) === 0o755, waits)
+      assert.deepEqual(await passwordsOfPull(), ['password-0'])
+    })
+
+    it("reports a discarded edit until the operator's own line changes", async () => {
+      const lines = textAt(file()).split('\n')
+      const last = lines.findLastIndex((line) => line.startsWith('capabilities'))
+      // Ansible's lineinfile replaces the last matching line.
+      await replace(lines.with(last, 'capabilities = ["push"]').join('\n'))
+      await eventually(() => !textAt(file()).includes('"push"'), waits)
+      await passwordsOfPull()
+      assert.ok(hasProblem(await status(), 'HOSTS_EDIT_DISCARDED', file()))
+      await replace(ownFile('password-0').replace('"pull", "resolve"', '"push"'))
+      await eventually(async () => !problemCodesOf(await status()).includes('HOSTS_EDIT_DISCARDED'), waits)
+      assert.ok(textAt(file()).includes('"push"'))
+    })
+
+    it('reports a file that another program keeps copying', async () => {
+      await eventually(
+        async () => {
+          await writeFile(file(), ownFile('password-0'))
+          return hasProblem(await status(), 'HOSTS_REPLACED', file())
+        },
+        { ...waits, intervalMs: 1_000 },
+      )
+      assert.deepEqual(await passwordsOfPull(), ['password-0'])
     })
 
     it("a linked directory does not get its target's credentials", async () => {

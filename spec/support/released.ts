@@ -109,3 +109,5 @@ export const release0100 = 'ce4ce1fd'
 export const release0110 = '52a11e0d'
 /** Version 0.12.0, the last one with TLS files beside hosts.toml. */
 export const release0120 = 'a73cf0fb'
+/** Version 0.13.0, the first one whose hosts.toml contains the operator's lines. */
+export const release0130 = '5b58b9fd'

@@ -88,6 +88,16 @@ it('the node writes hosts.toml again after K3s has replaced the directory', asyn
   await becomes(() => a.usesMirror(), true)
 })
 
+it("the status reports a discarded edit of hosts.toml until the operator's file changes", async () => {
+  const file = a.at('certs.d', registry.host, 'hosts.toml')
+  const isReported = () => a.problems().includes('HOSTS_EDIT_DISCARDED')
+  await writeFile(`${file}.new`, (await readFile(file, 'utf8')).replace('"1s"', '"9s"'))
+  renameSync(`${file}.new`, file)
+  await becomes(isReported, true)
+  await a.writeOperatorFile('certs.d')
+  await becomes(async () => [isReported(), await a.usesMirror()], [false, true])
+})
+
 reloads('certsDir', 'selects the directory of those files', {
   cases: [
     ['certs.d', false],

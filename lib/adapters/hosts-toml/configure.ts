@@ -77,6 +77,8 @@ export interface HostsChange {
   readonly result: ConfigureResult
   readonly notes: readonly HostsNote[]
   readonly operations: readonly HostsOperation[]
+  /** The directories before the change. */
+  readonly current: readonly FoundFolder[]
   /** Other nodes that have generated files in the directory. See `nodeIdOf`. */
   readonly otherNodes: readonly string[]
   /**
@@ -133,6 +135,7 @@ export async function planHostsChange(options: ConfigureOptions, plansLeft = max
     result: resultOf(certsDir, plan),
     notes,
     operations: plan.operations,
+    current,
     otherNodes: [...new Set(written.flatMap((file) => (file.node !== node && file.node) || []))],
     async apply() {
       // The operator's own files may name the copies too.

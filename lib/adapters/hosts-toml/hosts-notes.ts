@@ -101,17 +101,17 @@ export function bypassNotes(
   })
 }
 
+export const lostEditFix = () =>
+  `edit only lines without a "# starling" mark, or replace the complete file with your own; change Starling's values under ${advice.key('mirrors')} or ${advice.key('configs')}`
+
 /** Warns about edits that the next update discards. */
 export function lostEditNotes(found: readonly FoundFolder[], certsDir: string): HostsNote[] {
   return found
     .filter(hasLostEdit)
     .map(({ folder }) =>
-      noteOf(
-        'warning',
-        "an edit of Starling's own lines in this file is discarded",
-        `change such a value under ${advice.key('mirrors')} or ${advice.key('configs')}`,
-        { file: join(certsDir, folder, 'hosts.toml') },
-      ),
+      noteOf('warning', "an edit of Starling's own lines in this file is discarded", lostEditFix(), {
+        file: join(certsDir, folder, 'hosts.toml'),
+      }),
     )
 }
 

@@ -4,8 +4,10 @@ import type { NodeConfig } from '../../base/core/config.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { type HostsSnapshot, unknownHosts } from '../../base/core/hosts-snapshot.ts'
 import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
+import type { Problem } from '../../base/core/problems.ts'
 import { systemClock } from '../../base/system/clock.ts'
 import { Poll } from '../../base/system/poll.ts'
+import { CompetingWrites } from './competing-writes.ts'
 import {
   type ConfigureOptions,
   cleanupHosts,
@@ -38,6 +40,8 @@ export interface HostsTomlSync extends Service {
   write(wanted: WantedHosts): Promise<void>
   /** Why the files cannot be updated or used, in one line. */
   problem(): string | undefined
+  /** Reports discarded edits, and files that another program keeps replacing. */
+  writeWarnings(): Problem[]
   /** Reports registries for which containerd does not use this node. */
   bypassWarning(): CheckResult | undefined
   /** The state of the files after the last update or check. */
@@ -66,6 +70,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
   let lastSupport: HostsSupport | undefined
   const { clock = systemClock } = options
   const shared = new SharedDirectory()
+  const writes = new CompetingWrites()
   const poll = new Poll(pollIntervalMs, keep, () => {
     if (wanted === undefined) return []
     const { manageHosts, certsDir, trust } = wanted.config
@@ -121,19 +126,21 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
       keptDir = config.certsDir
       usedRegistries = options.usedRegistries?.() ?? []
       const change = await planOrWithdraw({ config, registries, usedRegistries, askHostsSupport })
-      const { result, notes, otherNodes } = change
+      const { result, notes, otherNodes, current } = change
       const { conflict, yields } = shared.observe(nodeIdOf(config), otherNodes, clock.monotonicMs())
-      const { certsDir, written, removed, refused } = result
-      if (!yields) await change.apply().then(() => shared.updated(clock.monotonicMs()))
+      const { certsDir, written, unchanged, removed, refused } = result
+      writes.observe(certsDir, current, registries, clock.monotonicMs())
+      if (!yields) {
+        await change.apply()
+        shared.updated(clock.monotonicMs())
+        writes.updated([...written, ...unchanged])
+      }
       if (conflict !== undefined)
         return `the node ${conflict} also manages ${certsDir}, so only one of the two mirrors is used; give each node its own certsDir`
       if (written.length > 0 || removed.length > 0) {
         metrics.count('starling_hosts_rewrites_total')
         log.info({ certsDir, written, removed }, "updated containerd's hosts.toml files")
-        for (const { error } of lostEditNotes(
-          change.operations.flatMap(({ state }) => state ?? []),
-          certsDir,
-        ))
+        for (const { error } of lostEditNotes(current, certsDir))
           log.warn({ problem: error.format() }, 'discarded an edit in hosts.toml')
       }
       const [first] = refused
@@ -171,6 +178,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     },
     snapshot: () => snapshot,
     problem: () => problem,
+    writeWarnings: () => (wanted?.config.manageHosts ? writes.problems(clock.monotonicMs()) : []),
     bypassWarning: () => bypassWarning,
   }
 }

@@ -31,6 +31,8 @@ export const problemSummaries = {
   HOSTS_BROKEN: 'a hosts.toml cannot be used',
   HOSTS_OUTDATED: 'the hosts.toml files do not match the configuration',
   HOSTS_INCOMPLETE: 'some mirrored registries bypass the mirror',
+  HOSTS_EDIT_DISCARDED: 'an edit of a hosts.toml was discarded',
+  HOSTS_REPLACED: 'another program keeps replacing a hosts.toml',
   MIRROR_BYPASSED: 'containerd bypasses the mirror',
   LAYERS_DISCARDED: 'containerd deletes layers after unpacking',
   LAYERS_MISSING: 'layers were deleted after their pull',

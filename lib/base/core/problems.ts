@@ -101,6 +101,13 @@ export const problemCatalog = {
   HOSTS_BROKEN: error((node) => `Repair or remove the reported file, and ${configure(node)}`),
   HOSTS_OUTDATED: error(configure),
   HOSTS_INCOMPLETE: warning('Add the mirror for the reported registries'),
+  HOSTS_EDIT_DISCARDED: warning(
+    'Edit only lines without a "# starling" mark, or replace the complete file with your own',
+  ),
+  HOSTS_REPLACED: warning(
+    () =>
+      `Let that program copy the file only when its source changes, or move its settings to ${key('mirrors')}`,
+  ),
   MIRROR_BYPASSED: warning("Add the mirror to containerd's registry configuration, and restart containerd"),
   LAYERS_DISCARDED: error(discardFix),
   LAYERS_MISSING: warning(discardFix),

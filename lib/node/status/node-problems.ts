@@ -67,6 +67,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
       unknownHostsProblem(settings.current(), sources.registryClient.registriesWithUnknownHosts()),
     )
   add('HOSTS_BROKEN', sources.hosts.problem())
+  problems.push(...sources.hosts.writeWarnings())
   problems.push(...k3sProblems(sources), ...sources.clusterProblems())
   problems.push(...keepProblems(sources.kept.state()))
   if (

@@ -25,7 +25,7 @@ export interface StatusSources extends ContainerdSources {
   readonly activity: Activity
   readonly imports: ImagesFolder
   readonly settings: SettingsWatcher
-  readonly hosts: Pick<HostsTomlSync, 'problem' | 'bypassWarning' | 'snapshot'>
+  readonly hosts: Pick<HostsTomlSync, 'problem' | 'writeWarnings' | 'bypassWarning' | 'snapshot'>
   readonly role: 'agent' | 'server'
   /** Present where the node has joined servers or is one. */
   readonly cluster: Pick<ClusterAgent, 'view' | 'sharingAllowed'> | undefined
