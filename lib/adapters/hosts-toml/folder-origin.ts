@@ -15,7 +15,7 @@
 
 import { type FoundFolder, type HostsLink, type HostsText, hostOfFolder } from './hosts-lookup.ts'
 import { beforeOf, hasChecksum, linesOf, markPattern, ownerOf, recordOf, textHash } from './hosts-toml.ts'
-import { operatorLink, standInTarget } from './link-paths.ts'
+import { operatorLink, standInName, standInTarget } from './link-paths.ts'
 import { operatorText, unmarkedText } from './operator-text.ts'
 import { defaultUrlOf } from './registry-hosts.ts'
 
@@ -84,13 +84,13 @@ function originOfGenerated(dir: ReadFolder, file: ReadFile): Origin {
     if (backupLink !== undefined) return { kind: 'overLink', link: backupLink, original: backup }
     return backup === undefined ? generated : { kind: 'overFile', original: backup }
   }
-  if (textHash(original.text) !== record.hash) return { kind: 'edited', original }
-  if (before !== 'file') {
-    const isCopy = record.directory !== folder && standInTarget(folder) === undefined
-    return isCopy ? { kind: 'edited', original } : generated
-  }
-  if (backupLink !== undefined && record.isLink)
-    return { kind: 'overLink', link: backupLink, original: backup }
+  const target = standInTarget(folder)
+  const isCopy = folder !== (target === undefined ? record.directory : standInName(record.directory, target))
+  const isLink = before === 'file' && backupLink !== undefined && record.isLink
+  // A copied directory brings its link along.
+  if (textHash(original.text) !== record.hash || (isCopy && !isLink)) return { kind: 'edited', original }
+  if (before !== 'file') return generated
+  if (isLink) return { kind: 'overLink', link: backupLink, original: backup }
   // A program that had opened the operator's file before Starling replaced it writes to the backup.
   const isBackupNewer = backup !== undefined && backupLink === undefined && backup.modifiedMs > file.changedMs
   return { kind: 'overFile', original: isBackupNewer ? backup : original }
@@ -111,7 +111,8 @@ function recovered(text: string, folder: string) {
 }
 
 /** Whether the next update discards an edit of Starling's own lines in this directory's file. */
-export function hasLostEdit({ folder, hosts, isReplaced }: FoundFolder): boolean {
+export function hasLostEdit({ folder, hosts, isReplaced, isOverruled }: FoundFolder): boolean {
+  if (isOverruled) return true
   const record = isReplaced && typeof hosts === 'object' ? recordOf(hosts.text) : undefined
   if (record === undefined || typeof hosts !== 'object' || ownerOf(hosts.text) === 'ours') return false
   const own = recovered(hosts.text, folder)

@@ -50,6 +50,8 @@ export interface FoundFolder {
   readonly backup?: string | undefined
   /** `original` is an edit of another directory's settings, and follows that directory again once both are equal. */
   readonly derivation?: Pick<HostsRecord, 'from' | 'derived'> | undefined
+  /** The file is an edited copy for `HOST:443`, and a later change of `HOST` replaces that edit. */
+  readonly isOverruled?: boolean | undefined
   /** The directory has the mode 0700, with which versions up to 0.13.0 created theirs. */
   readonly isClosed?: boolean | undefined
   /** The containerd fork of K3s and RKE2 reads this directory. */

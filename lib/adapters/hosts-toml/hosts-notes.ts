@@ -106,13 +106,11 @@ export const lostEditFix = () =>
 
 /** Warns about edits that the next update discards. */
 export function lostEditNotes(found: readonly FoundFolder[], certsDir: string): HostsNote[] {
-  return found
-    .filter(hasLostEdit)
-    .map(({ folder }) =>
-      noteOf('warning', "an edit of Starling's own lines in this file is discarded", lostEditFix(), {
-        file: join(certsDir, folder, 'hosts.toml'),
-      }),
-    )
+  return found.filter(hasLostEdit).map(({ folder }) =>
+    noteOf('warning', "an edit of Starling's own lines in this file is discarded", lostEditFix(), {
+      file: join(certsDir, folder, 'hosts.toml'),
+    }),
+  )
 }
 
 /**

@@ -75,27 +75,34 @@ function withoutInherited(states: readonly State[], read: readonly ReadFolder[])
     const inherited = source
       ? rebasePaths(`../${source.folder}`, originalHosts(source))
       : readCertificates(files)
-    if (original.text.slice(k3sHeader(original.text).length) !== inheritedText(inherited))
+    const isSame = original.text.slice(k3sHeader(original.text).length) === inheritedText(inherited)
+    // `HOST:443` is another name of `HOST`, so the latest change to either wins.
+    const isAlias = isHere && recorded === 'nothing' && folder === `${record.from}:443`
+    const isOverruled = !isSame && isAlias && changedMs(record.from, read) > changedMs(folder, read)
+    if (!isSame && !isOverruled)
       return source ? { ...state, derivation: { from: source.folder, derived: before } } : state
     const isCreated = isHere && before === 'nothing' && read[index]?.isBare
-    return { ...state, original: undefined, isEdited: false, isCreated }
+    return { ...state, original: undefined, isEdited: false, isCreated, isOverruled }
   })
+}
+
+/** When a directory's hosts.toml was last changed or deleted. A deleted directory has no time, and counts as the latest change. */
+function changedMs(folder: string | undefined, read: readonly ReadFolder[]): number {
+  const { hosts, changedMs = Number.POSITIVE_INFINITY } = read.find((one) => one.folder === folder) ?? {}
+  return typeof hosts === 'object' ? hosts.changedMs : changedMs
 }
 
 /** Without Starling, a change through a linked directory changes its target. The latest change wins. */
 function withStandInChange(state: State, all: readonly State[], read: readonly ReadFolder[]): State {
   if (state.hosts === 'unusable' || state.link?.isDirectory) return state
-  const changedMs = (one: State) => {
-    const { hosts, changedMs = 0 } = read.find(({ folder }) => folder === one.folder) ?? {}
-    return typeof hosts === 'object' ? hosts.changedMs : changedMs
-  }
+  const timeOf = ({ folder }: State) => changedMs(folder, read)
   const [latest] = all
     .filter(
       ({ folder, isEdited, hosts }) =>
         standInTarget(folder) === state.folder && isEdited && hosts !== 'unusable',
     )
-    .sort((a, b) => changedMs(b) - changedMs(a))
-  if (latest === undefined || changedMs(latest) < changedMs(state)) return state
+    .sort((a, b) => timeOf(b) - timeOf(a))
+  if (latest === undefined || timeOf(latest) < timeOf(state)) return state
   if (latest.original?.text === state.original?.text) return state
   return {
     ...state,

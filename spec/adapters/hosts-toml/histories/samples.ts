@@ -79,6 +79,17 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
     { do: 'pause', node: 0, killAt: undefined },
     { do: 'create by appending', in: 'a.test' },
   ],
+  "another registry's file is copied through a linked directory": [
+    ...begin,
+    link,
+    { ...cache, in: 'c.test' },
+    { do: 'copy the file', from: 'c.test', in: 'b.test' },
+  ],
+  'a file is replaced after sed has changed its copy for port 443': [
+    ...begin,
+    { do: 'change the password', in: 'all' },
+    cache,
+  ],
   'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],
   'a second node replaces a linked file just before its backup': [
     cache,
