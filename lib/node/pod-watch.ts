@@ -4,7 +4,6 @@ import { createHash } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { PodName } from '../adapters/stores/containerd/pod-pins.ts'
-import { advice } from '../base/core/advice.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import type { StoreChange } from '../base/core/content-store.ts'
 import { isDigest } from '../base/core/digest.ts'
@@ -54,7 +53,7 @@ export function createPodWatch({ store, env, log }: PodWatchOptions): PodWatch {
             const isIntact = (await digestOfParts(programDir).catch(() => undefined)) === programDigest
             programProblem = isIntact
               ? undefined
-              : `the ConfigMaps starling-program-${programDigest.slice(0, 16)}-* are missing or changed, so a new pod cannot start: run ${advice.plugin('install')}`
+              : `the ConfigMaps starling-program-${programDigest.slice(0, 16)}-* are missing or changed, so a new pod cannot start`
           },
           () => [programDir],
         )
@@ -130,7 +129,7 @@ export function createPodWatch({ store, env, log }: PodWatchOptions): PodWatch {
 }
 
 function missingImageProblem(image: string): Problem {
-  const message = `this node lacks the image ${image}, so Starling cannot restart without its registry: pull or import it`
+  const message = `this node lacks the image ${image}, so Starling cannot restart without its registry`
   return problem('OWN_IMAGE_MISSING', message)
 }
 

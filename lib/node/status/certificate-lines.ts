@@ -24,7 +24,7 @@ export function certificateLines(
         ? `has expired, and other nodes refuse this one`
         : `expires in ${Math.floor(leftMs / dayMs)} days`
     const code = leftMs < 0 ? 'CERTIFICATE_INVALID' : 'CERTIFICATE_EXPIRING'
-    return [problem(code, `${what} ${when}: ${remedy(isAuthority, config, isJoined)}`)]
+    return [problem(code, `${what} ${when}`, remedy(isAuthority, config, isJoined))]
   })
 }
 
@@ -36,13 +36,13 @@ function remedy(
   if (isJoined)
     return isAuthority
       ? 'run starling trust rotate-ca on a server'
-      : 'this node renews it as soon as a server responds'
+      : 'make a server reachable, and this node renews it'
   if (trustKubelet !== undefined)
     return isAuthority ? 'rotate the CA of the Kubernetes cluster' : kubeletRenewalHint
   if (trustAuthority !== undefined)
     return isAuthority
       ? `rotate the CA in ${trustAuthority} with starling trust secret --rotate`
-      : `this node renews it as soon as ${trustAuthority} can be used`
+      : `make ${trustAuthority} usable, and this node renews it`
   return isAuthority
     ? 'generate new trust files for all nodes with starling trust init'
     : `run starling trust renew ${node.name} where starling trust init was run, and copy the two files here; no restart is needed`

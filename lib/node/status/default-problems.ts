@@ -11,14 +11,16 @@ export function defaultProblems(config: NodeConfig): Problem[] {
     problems.push(
       problem(
         'PRIVATE_NOT_SET',
-        `any pod can pull a node's private images without a pull secret; to accept that, ${advice.set({ private: [] })}`,
+        `any pod can pull a node's private images without a pull secret`,
+        `${advice.set({ private: 'credentials' })}; or to accept that, ${advice.set({ private: [] })}`,
       ),
     )
   if (config.unchosen?.includes('resolveTags') && resolveTagsOf(config, '*') === true)
     problems.push(
       problem(
         'TAGS_UNCHECKED',
-        `a tag that is pushed again keeps its old build; to accept that, ${advice.set({ resolveTags: true })}`,
+        `a tag that is pushed again keeps its old build`,
+        `${advice.set({ resolveTags: 'current' })}; or to accept that, ${advice.set({ resolveTags: true })}`,
       ),
     )
   return problems

@@ -28,8 +28,8 @@ import { contactLines } from './contact-lines.ts'
 import { costProblems } from './containerd-view.ts'
 import { defaultProblems } from './default-problems.ts'
 import { disputeLines } from './disputes.ts'
-import { sharedKeyLine } from './shared-keys.ts'
-import { silenceLine, silenceOf } from './silence-line.ts'
+import { sharedKeyProblems } from './shared-keys.ts'
+import { silenceOf, silenceProblems } from './silence-line.ts'
 import { longSilences } from './silent-endpoints.ts'
 import type { StatusSources } from './status-sources.ts'
 import { upstreamProblems } from './upstream-views.ts'
@@ -109,8 +109,8 @@ function importProblems({ folder, files, problem: reason }: ImportView): Problem
     problems.push(...problemsOf('IMPORT_FAILED', failure))
     if (waiting.length > 0) problems.push(problem('IMPORT_WAITING', waitingLine(file, waiting)))
     if (missing.length === 0) continue
-    const message = `the store has lost ${someOf(missing, 3)} of ${file}; touch the file or restart Starling to import it again`
-    problems.push(problem('IMPORT_LOST', message))
+    const cause = `the store has lost ${someOf(missing, 3)} of ${file}`
+    problems.push(problem('IMPORT_LOST', cause, 'touch the file or restart Starling to import it again'))
   }
   return problems
 }
@@ -130,21 +130,19 @@ function networkProblems(
   if (store.kind === 'containerd' && imports.files.some(({ images }) => images.length > 0))
     add('PINS_UNSUPPORTED', pinProblem(store.version ?? ''))
   for (const digest of network.integrity.withheld())
-    add('BLOB_CORRUPT', `${digest} is damaged on this node and not offered: remove it and pull it again`)
+    add('BLOB_CORRUPT', `${digest} is damaged on this node and not offered`)
   problems.push(...quarantineProblems(network.quarantine, config.node.name))
   if (config.p2p.udp && !network.udp.available()) {
-    add(
-      'UDP_DEGRADED',
-      `UDP could not be opened, so members are probed over TCP: test the port with ${advice.command('check')}`,
-    )
+    const cause = 'UDP could not be opened, so members are probed over TCP'
+    problems.push(problem('UDP_DEGRADED', cause, `test the port with ${advice.command('check')}`))
   }
   problems.push(...contacts)
   const live = members.filter(({ state }) => state === 'alive' || state === 'suspect')
   for (const [name, { length: count }] of Map.groupBy(live, ({ record }) => record.name)) {
     if (count > 1) add('NODE_NAME_DUPLICATE', `${count} live nodes have the name ${name}`)
   }
-  if (config.trustKubelet !== undefined) add('KUBELET_KEY_SHARED', sharedKeyLine(members, config.node.name))
-  add('PEER_PORT_BLOCKED', silenceLine(silenceOf(sources), network.membership))
+  if (config.trustKubelet !== undefined) problems.push(...sharedKeyProblems(members, config.node.name))
+  problems.push(...silenceProblems(silenceOf(sources), network.membership))
   add('TAG_DISPUTED', ...disputeLines(network, settings.current()))
   problems.push(...network.tags.problems())
   add('CATALOG_LARGE', catalogSizeLine(network.catalog.summaries(), usableMemoryBytes()))
@@ -184,5 +182,5 @@ export function contactsOf(sources: StatusSources): Problem[] {
 
 function waitingLine(file: string, waiting: readonly { name: string; reason: string }[]): string {
   const names = waiting.map(({ name }) => name)
-  return `${file} waits for ${someOf(names, 3)}: ${waiting[0]?.reason}; pull it on any node, or import an archive of it`
+  return `${file} waits for ${someOf(names, 3)}: ${waiting[0]?.reason}`
 }

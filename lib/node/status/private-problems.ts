@@ -104,7 +104,7 @@ function settingMismatch(members: readonly Member[]): Misconfiguration[] {
   if (outliers.length === 0) return []
   const names = (group: readonly Member[], limit: number) =>
     someOf(group.map(({ record }) => record.name).sort(), limit)
-  const detail = `the private or public setting on ${names(outliers, 10)} differs from that on ${names(usual, 3)}, so pods may get private images without credentials; set the same value on every node`
+  const detail = `the private or public setting on ${names(outliers, 10)} differs from that on ${names(usual, 3)}, so pods may get private images without credentials`
   return [found(outliers.some(({ self }) => self) ? 'node-differs' : 'peer-differs', detail)]
 }
 

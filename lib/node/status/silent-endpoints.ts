@@ -17,7 +17,7 @@ export function longSilences(
         host === URL.parse(registryUrl(registry))?.host
           ? `block it: ${advice.set({ blockedRegistries: [...blocked, registry] })}`
           : `remove it from the endpoints of ${registry}`
-      const message = `${host} has not responded for over a day; if it is never reachable, ${step}`
-      return problem('REGISTRY_UNREACHABLE', message)
+      const cause = `${host} has not responded for over a day`
+      return problem('REGISTRY_UNREACHABLE', cause, `if it is never reachable, ${step}`)
     })
 }

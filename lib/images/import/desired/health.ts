@@ -23,7 +23,8 @@ export function importProblem(state: BuildState, { cluster, failure }: HealthFac
   if (state.lostMs >= delaysMs.announcement) {
     return problem(
       'IMPORT_UNAVAILABLE',
-      `no live node has a complete copy of the imported build of ${name}; start a node that had it, import it again, or run: ${advice.plugin(`remove ${name}`)}`,
+      `no live node has a complete copy of the imported build of ${name}`,
+      `start a node that had it, import it again, or run: ${advice.plugin(`remove ${name}`)}`,
     )
   }
   const cause = failure === undefined ? '' : `; on ${self}, ${failure}`
@@ -39,7 +40,8 @@ export function importProblem(state: BuildState, { cluster, failure }: HealthFac
   if (state.differsMs >= delaysMs.start) {
     return problem(
       'IMPORT_OUTDATED',
-      `the import of ${name} on ${self} differs from that on ${someOf(differing, 3)}; import it again, or run: ${repairCommand(name, self)}`,
+      `the import of ${name} on ${self} differs from that on ${someOf(differing, 3)}`,
+      `import it again, or run: ${repairCommand(name, self)}`,
     )
   }
   return shortMs >= delaysMs.announcement && pinned.length <= 1
@@ -69,9 +71,11 @@ export function recordProblems(
     const nodes = cluster
       .tagged(name)
       .flatMap(({ node, digest }) => (node === cluster.self.name || digests.includes(digest) ? [] : node))
-    const message = `${name} differs from its import on ${someOf(nodes.sort(), 3)}, and the ConfigMap lacks that import; run: ${advice.plugin('import --repair')}`
-    return nodes.length === 0 ? [] : problem('IMPORT_OUTDATED', message)
+    const message = `${name} differs from its import on ${someOf(nodes.sort(), 3)}, and the ConfigMap lacks that import`
+    return nodes.length === 0
+      ? []
+      : problem('IMPORT_OUTDATED', message, `run ${advice.plugin('import --repair')}`)
   })
-  const message = `the ConfigMap starling-imports lacks the current entry of ${someOf(names, 3)}, so new nodes may run other builds; run: ${advice.plugin('import --repair')}`
+  const message = `the ConfigMap starling-imports lacks the current entry of ${someOf(names, 3)}, so new nodes may run other builds`
   return [...outdated, problem('IMPORT_UNRECORDED', message)]
 }
