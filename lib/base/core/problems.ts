@@ -255,7 +255,7 @@ export const problemSchema = object(
 export interface Problem extends TypeOf<typeof problemSchema> {}
 
 /** A string is the cause, and gets the code's general summary. */
-export type Finding = string | { readonly summary: string; readonly cause: string }
+export type ProblemFinding = string | { readonly summary: string; readonly cause: string }
 
 /** Separates an occurrence's own summary from its cause in the message. */
 export const causeSeparator = ': '
@@ -264,7 +264,7 @@ export const causeSeparator = ': '
  * Creates a problem. A cause of several lines, such as a file's list of errors, is joined into one line.
  * @param ownFix replaces the general fix. It also ends the message, because `check`, events and older peers show only that.
  */
-export function problem(code: ProblemCode, finding: Finding, ownFix?: string): Problem {
+export function problem(code: ProblemCode, finding: ProblemFinding, ownFix?: string): Problem {
   const { severity, fix } = problemCatalog[code]
   const isGeneral = typeof finding === 'string'
   const summary = isGeneral ? problemSummaries[code] : finding.summary
@@ -281,6 +281,9 @@ export function fixIndexOf({ message, fix }: Problem): number | undefined {
 }
 
 /** Returns one problem for each finding that is defined. */
-export function problemsOf(code: ProblemCode, ...findings: readonly (Finding | undefined)[]): Problem[] {
+export function problemsOf(
+  code: ProblemCode,
+  ...findings: readonly (ProblemFinding | undefined)[]
+): Problem[] {
   return findings.flatMap((finding) => (finding === undefined ? [] : problem(code, finding)))
 }
