@@ -74,19 +74,21 @@ export function createOutages(
       return times.length === 0 ? undefined : Math.max(...times)
     },
   }
-  const silence = new SilentRegistries({
-    check: ({ registry, repository, reference: tag }) =>
-      upstream.checkTag(
-        { registry, repository, tag },
-        { stopsAtLogin: true, findsPages: true, pull: { hasSecondEntry: true } },
-      ),
-    fails: async (image) => (await images.witnesses.check(image, 'patient')) === 'down',
-    hasJustRefused: (image) => attempts.refusalOf(image) !== undefined,
-    hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
-    confirmOutage: (image) => images.confirmOutage(image),
-    hasPage,
-    clock,
-  })
+  const silence = new SilentRegistries(
+    complete({
+      check: ({ registry, repository, reference: tag }) =>
+        upstream.checkTag(
+          { registry, repository, tag },
+          { stopsAtLogin: true, findsPages: true, pull: { hasSecondEntry: true } },
+        ),
+      fails: async (image) => (await images.witnesses.check(image, 'patient')) === 'down',
+      hasJustRefused: (image) => attempts.refusalOf(image) !== undefined,
+      hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
+      confirmOutage: (image) => images.confirmOutage(image),
+      hasPage,
+      clock,
+    }),
+  )
   const namespaces = new NamespaceAccess({
     images,
     records,
