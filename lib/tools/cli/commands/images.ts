@@ -109,7 +109,7 @@ function keptCells({ kept }: ImageView): string[] {
 
 function offlineCell({ withoutRegistry }: ImageView): string {
   if (withoutRegistry === undefined) return '?'
-  if (withoutRegistry.neededAtStartup) return 'no: needed-at-startup'
+  if (withoutRegistry.neededAtStartup && !withoutRegistry.pullable) return 'no: needed-at-startup'
   if (withoutRegistry.reason === 'namespaces') return 'yes: its namespaces, in an outage'
   return withoutRegistry.pullable ? 'yes' : `no: ${withoutRegistry.reason}`
 }
