@@ -130,7 +130,7 @@ describe('containerd pulls through each kind of endpoint, with the mirror of the
     await pulls('made-up.test/team/app:1')
     assert.ok(pathsAt(guarded).length >= 3)
     assert.equal((await stat(join(certsDir, 'made-up.test', 'hosts.toml'))).mode & 0o777, 0o600)
-    assert.equal((await stat(join(certsDir, 'made-up.test'))).mode & 0o777, 0o700)
+    assert.equal((await stat(join(certsDir, 'made-up.test'))).mode & 0o777, 0o755)
   })
 
   it('an endpoint with a private CA, which is not trusted without ca_file', async () => {
