@@ -50,7 +50,7 @@ export class CompetingWrites {
       const text = state?.original?.text
       const isGone = state?.isReplaced !== true || state.hosts === 'absent'
       // K3s and RKE2 replace or delete the files at each start.
-      const isByK3s = isK3sCertsDir(certsDir) && (text === undefined || k3sHeader(text) !== '')
+      const isByK3s = text === undefined ? isK3sCertsDir(certsDir) : k3sHeader(text) !== ''
       const isRepeat = isDeepStrictEqual(parseToml(text ?? ''), parseToml(old?.text ?? ''))
       const added = old?.isGenerated && isGone && !isByK3s ? [{ atMs: nowMs, isRepeat }] : []
       const isStillLost = !isGone && text === old?.text && isDeepStrictEqual(old?.lostUnder, settings)

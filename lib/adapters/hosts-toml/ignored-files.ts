@@ -12,6 +12,10 @@ import { fileName } from './hosts-toml.ts'
 
 const isOperatorName = (name: string) => name !== fileName && !isOwnName(name)
 
+/** The paths of the directories that were set aside. */
+export const asideDirs = async (certsDir: string) =>
+  (await readdir(certsDir).catch(() => [])).flatMap((name) => (asideOwner(name) ? join(certsDir, name) : []))
+
 /** Removes a directory that Starling created, and keeps the operator's entries. */
 export async function removeCreated(certsDir: string, folder: string, disk: HostsDisk): Promise<void> {
   const dir = join(certsDir, folder)

@@ -3,6 +3,7 @@ import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { cleanupHosts } from '../../../lib/adapters/hosts-toml/configure.ts'
+import { asideDirs } from '../../../lib/adapters/hosts-toml/ignored-files.ts'
 import { type CertsLab, type Files, startCertsLab } from './certs-lab.ts'
 import { endpointsOf, isMirror } from './histories/endpoints.ts'
 
@@ -37,11 +38,8 @@ describe('a file that containerd ignores', () => {
     fs.writeFileSync(at('r.test/notes.txt'), 'mine')
     await cleanUp()
     assert.deepEqual(hosts(), ['cache.test', 'r.test'])
-    const kept = fs.globSync('_starling-kept.r.test@*/*', { cwd: certsDir })
-    assert.deepEqual(
-      kept.map((name) => fs.readFileSync(at(name), 'utf8')),
-      ['mine'],
-    )
+    const kept = (await asideDirs(certsDir)).flatMap((dir) => fs.readdirSync(dir))
+    assert.deepEqual(kept, ['notes.txt'])
     await update()
     assert.deepEqual(fs.readdirSync(certsDir), ['_default', 'r.test'])
     assert.equal(fs.readFileSync(at('r.test/notes.txt'), 'utf8'), 'mine')

@@ -48,11 +48,14 @@ export function addCleanupCommand(program: Command, context: CliContext): void {
     .action(async (options: Options) => {
       const { cleanupHosts } = await import('../../../adapters/hosts-toml/configure.ts')
       const { removeBootEntry } = await import('../../../adapters/hosts-toml/boot-files.ts')
+      const { asideDirs } = await import('../../../adapters/hosts-toml/ignored-files.ts')
       const config =
         options.certsD === undefined ? await readRemovalConfig(context, options.config) : undefined
       const certsDir = options.certsD ?? config?.certsDir ?? ''
       const dryRun = options.dryRun === true
       printResult(context, options, await cleanupHosts({ certsDir, dryRun }), dryRun)
+      for (const dir of await asideDirs(certsDir))
+        context.note(`Your files from a directory that Starling had created are in ${dir}`)
       if (await removeBootEntry(certsDir, dryRun))
         context.note(`${dryRun ? 'Would remove' : 'Removed'} the boot entry in ${certsDir}`)
       await cleanupContainerd(context, config?.store, certsDir, options)
