@@ -26,15 +26,15 @@ describe('the life of a release', { skip }, () => {
       )
     })
 
-  step('pauses with a chart value', async ({ plugin, values, assertPaused }) => {
+  step('pauses with only the script, and keeps the values', async ({ script, values, assertPaused }) => {
     const earlier = await values()
-    assert.doesNotMatch(await plugin('pause'), /warning/)
+    assert.doesNotMatch(await script('pause'), /warning/)
     await assertPaused()
-    assert.deepEqual(await values(), { ...earlier, paused: true })
+    assert.deepEqual(await values(), earlier)
   })
 
-  step('resumes', async ({ plugin, assertRuns }) => {
-    await plugin('resume')
+  step('resumes', async ({ script, assertRuns }) => {
+    await script('resume')
     await assertRuns(nextVersion)
   })
 
@@ -50,7 +50,7 @@ describe('the life of a release', { skip }, () => {
     await plugin('install')
     await assertPaused()
     const { program, paused, nodeSelector } = await values()
-    assert.deepEqual([program.version, paused, nodeSelector], [nextVersion, true, undefined])
+    assert.deepEqual([program.version, paused, nodeSelector], [nextVersion, undefined, undefined])
   })
 
   step(

@@ -10,6 +10,7 @@ import { findOrFetch } from '../support/conda-programs.ts'
 import { tableRows } from '../support/manual.ts'
 import { runOrFail } from '../support/processes.ts'
 import { projectDir, readPackageFile } from '../support/project.ts'
+import { skipWithout } from '../support/requirements.ts'
 import {
   declaredPortsOf,
   hostPathsOf,
@@ -71,7 +72,9 @@ const rows = ['Privileges', 'Host paths', 'Ports', 'Kubernetes permissions']
     }
   })
 
-describe('the page for a security review', { skip: 'missing' in helm && helm.missing }, () => {
+describe('the page for a security review', {
+  skip: ('missing' in helm && helm.missing) || skipWithout('kubectl'),
+}, () => {
   for (const [title, args, sources] of [
     ["the chart's defaults", [], ['default']],
     ["the installer's settings", recommended, ['default', 'installer']],

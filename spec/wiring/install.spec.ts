@@ -17,6 +17,8 @@ import {
   interruptAt,
   onBoth,
   patchOff,
+  patchPods,
+  pause,
   releaseOf,
   run,
 } from './harness/installer.ts'
@@ -189,10 +191,27 @@ describe('kubectl starling install', () => {
     }
   })
 
-  it('finishes a pause that a value starts, and names the imports that it affects', async (t) => {
+  it("keeps the command's pause out of the values, and ends it only with an explicit value", async (t) => {
     const cluster = installed()
-    assert.match(await run(t, cluster, 'install --set=paused=true'), /registry.test\/imported:1/)
-    assert.deepEqual(cluster.commands.slice(2), onBoth('installer withdraw (0)'))
+    pause(cluster)
+    assert.match(await run(t, cluster, 'install'), /^pods: .*kubectl starling resume/m)
+    assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)?.values.paused], [[], undefined])
+    await run(t, cluster, 'install --set=paused=false')
+    assert.deepEqual(cluster.names('Pod'), agents)
+  })
+
+  it('does not repeat a pause of the values that the command has ended', async (t) => {
+    const cluster = installed({ isPaused: true })
+    patchPods(cluster, { nodeSelector: { 'starling/paused': null } })
+    await run(t, cluster, 'install')
+    assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)?.values.paused], [agents, undefined])
+  })
+
+  it('has the script plan and finish a pause that a value starts, and shows its warnings', async (t) => {
+    const cluster = installed()
+    const output = await run(t, cluster, 'install --set=paused=true')
+    assert.equal(output.match(/from the script/g)?.length, 2)
+    assert.deepEqual(cluster.commands.slice(2), ['script pause --dry-run (2)', 'script pause --yes (0)'])
   })
 
   it('only writes a directory with --output-dir, and warns of a Helm release', async (t) => {

@@ -1,44 +1,17 @@
-// The commands of `kubectl starling` that pause, restore or remove a release.
+// The commands of `kubectl starling` that restore or remove a release.
 
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { version } from '../../lib/base/system/version.ts'
 import { changes } from './harness/features.ts'
-import { agents, empty, installed, nodes, onBoth, patchOff, releaseOf, run } from './harness/installer.ts'
+import { agents, installed, nodes, onBoth, patchOff, pause, releaseOf, run } from './harness/installer.ts'
 
-changes('kubectl starling pause', 'stops the agents, and then withdraws the mirror', async (t) => {
+it('kubectl starling uninstall fails while the agents keep running', async (t) => {
   const cluster = installed()
-  assert.match(await run(t, cluster, 'pause'), /registry.test\/imported:1/)
-  assert.deepEqual([cluster.names('Pod'), cluster.names('DaemonSet')], [[], ['starling']])
-  assert.deepEqual(
-    [releaseOf(cluster)?.values, cluster.commands],
-    [{ paused: true }, onBoth('installer withdraw (0)')],
-  )
-  await run(t, cluster, 'pause')
-  assert.deepEqual(cluster.changes, ['helm upgrade'])
+  const pods = cluster.kubectl(['get', 'pods'])
+  cluster.intercept = (line) => (line === 'kubectl get pods' ? pods : undefined)
+  assert.match(await run(t, cluster, 'uninstall --timeout=20ms', 1), /a, b: .*\[POD_FAILED\]/)
 })
-
-changes(
-  'kubectl starling resume',
-  'starts the agents after a pause or a patch, and waits for them',
-  async (t) => {
-    for (const cluster of [installed({ isPaused: true }), installed()]) {
-      if (cluster.names('Pod').length > 0) patchOff(cluster)
-      await run(t, cluster, 'resume')
-      assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)?.values], [agents, {}])
-      cluster.crashing.set('starling-a', 'always')
-      await run(t, cluster, 'resume', 1)
-    }
-  },
-)
-
-for (const command of ['pause', 'uninstall'])
-  it(`kubectl starling ${command} fails while the agents keep running`, async (t) => {
-    const cluster = installed()
-    const pods = cluster.kubectl(['get', 'pods'])
-    cluster.intercept = (line) => (line === 'kubectl get pods' ? pods : undefined)
-    assert.match(await run(t, cluster, `${command} --timeout=20ms`, 1), /a, b: .*\[POD_FAILED\]/)
-  })
 
 it("a task gets the agents' priority, with a quota that ends with it", async (t) => {
   const cluster = installed()
@@ -55,35 +28,6 @@ it("a task gets the agents' priority, with a quota that ends with it", async (t)
       spec: { hard: { pods: '1M' }, scopeSelector: { matchExpressions: [scope] } },
     },
   ])
-})
-
-describe('a pause', () => {
-  it("patches another tool's DaemonSet, with a warning", async (t) => {
-    const cluster = empty({ installedBy: 'another tool' })
-    for (const [command, pods] of [
-      ['pause', []],
-      ['resume', agents],
-    ] as const) {
-      assert.match(await run(t, cluster, command), /\[CHANGED_OUTSIDE_HELM\]/)
-      assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)], [pods, undefined])
-    }
-  })
-
-  it('falls back to the last applied values if those of a failed revision fail again', async (t) => {
-    const revisions = [
-      { version, values: { shareLatest: true } },
-      { version, values: { rejected: true }, status: 'failed' },
-    ]
-    const cluster = installed({ revisions })
-    await run(t, cluster, 'pause')
-    assert.deepEqual(releaseOf(cluster)?.values, { shareLatest: true, paused: true })
-  })
-
-  it('warns of a node on which the withdrawal fails', async (t) => {
-    const cluster = installed()
-    cluster.crashing.set('starling-cleanup-b', 'always')
-    assert.match(await run(t, cluster, 'pause'), /warning: b: .*\[POD_FAILED\]/)
-  })
 })
 
 changes(
@@ -114,11 +58,13 @@ describe('kubectl starling rollback', () => {
     assert.equal(releaseOf(cluster)?.version, '0.9.0')
   })
 
-  it('keeps a pause that a patch has started', async (t) => {
-    const cluster = installed()
-    patchOff(cluster)
-    await run(t, cluster, 'rollback')
-    assert.deepEqual(cluster.names('Pod'), [])
+  it('keeps a pause that a patch or the command has started', async (t) => {
+    for (const start of [patchOff, pause]) {
+      const cluster = installed()
+      start(cluster)
+      await run(t, cluster, 'rollback')
+      assert.deepEqual(cluster.names('Pod'), [])
+    }
   })
 })
 
@@ -147,7 +93,7 @@ it('kubectl starling uninstall fails while a node is not cleaned, and continues 
   assert.deepEqual(cluster.names('DaemonSet'), [])
 })
 
-for (const command of ['install', 'uninstall', 'pause', 'resume', 'rollback'])
+for (const command of ['install', 'uninstall', 'rollback'])
   it(`kubectl starling ${command} changes nothing without its permissions`, async (t) => {
     const cluster = installed({ denied: 'daemonsets', countsTemporary: true })
     assert.match(await run(t, cluster, command, 1), /\[PERMISSION_MISSING\]/)

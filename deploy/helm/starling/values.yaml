@@ -18,7 +18,7 @@ program:
 # Secrets for pulling Starling's own image.
 imagePullSecrets: []
 
-# Stop Starling on all nodes, and keep its data. `kubectl starling pause` and `resume` change this value.
+# Stop Starling on all nodes, and keep its data. `kubectl starling pause` does the same without this value.
 paused: false
 
 # The mirrors section of registries.yaml. Only these registries are shared. If empty, all registries are shared.

@@ -1,4 +1,4 @@
-// Helm's record of a revision contains its chart, but no Helm command returns that. With it, the plugin can pause, resume and restore
+// Helm's record of a revision contains its chart, but no Helm command returns that. With it, the plugin can restore
 // a version other than its own. Helm 3 and 4 store a record in a Secret, as gzipped JSON in Base64.
 
 import { mkdir, writeFile } from 'node:fs/promises'

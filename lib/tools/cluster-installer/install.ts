@@ -1,13 +1,12 @@
 import { version } from '../../base/system/version.ts'
-import { type Dependents, findDependents } from './dependents.ts'
 import { createNamespace, hasNamespace } from './namespace.ts'
-import { finishPause, reportPaused } from './pause.ts'
+import { finishPause, pauseWarnings, reportPaused } from './pause.ts'
 import type { HelmRelease, InstallFacts, InstallPlan } from './plan/facts.ts'
 import { retainLayersOf } from './plan/layer-values.ts'
 import { manualChanges } from './plan/manual-changes.ts'
 import { shareAllOption } from './plan/mirror-values.ts'
 import type { DaemonSetObject, KubeEvent, PodObject } from './plan/objects.ts'
-import { isPaused, pausedValues } from './plan/paused.ts'
+import { isPaused, isPausedByCommand, pausedValues, resumedValues } from './plan/paused.ts'
 import { chartPermissions, installerPermissions } from './plan/permissions.ts'
 import { inspectionRequest, planInstall } from './plan/plan.ts'
 import { type PodEffect, podEffect } from './plan/pod-effect.ts'
@@ -25,6 +24,7 @@ import {
   type GivenValues,
   programsInHistory,
   readChart,
+  removePausedNodeName,
   renderRelease,
 } from './release.ts'
 import { removeLeftovers } from './remove-leftovers.ts'
@@ -38,8 +38,8 @@ import { listNodes } from './wait-for-pods.ts'
 export interface PlannedPods {
   readonly image: string
   readonly effect: PodEffect
-  /** Set if the plan pauses running pods. */
-  readonly dependents: Dependents | undefined
+  /** If the plan pauses running pods, a line about everything that would stop working. */
+  readonly warnings: readonly string[]
 }
 
 export interface ClusterInstallOptions extends GivenValues {
@@ -65,6 +65,9 @@ export async function installOnCluster(
   })
   if (plan !== undefined) await rollOut(session, start.facts, plan)
 }
+
+/** Only an explicit value ends a pause that `kubectl starling pause` has started. */
+const endsPause = ({ given }: InstallFacts) => given.paused === false
 
 interface InstallStart {
   readonly facts: InstallFacts
@@ -99,9 +102,10 @@ export async function inspectAndPlan(
   const { objects, agent } = await renderRelease(tools, release, draft.values)
   const running = await findAgent(tools)
   const podsOf = async (planned: DaemonSetObject): Promise<PlannedPods> => {
-    const effect = podEffect(running, previous, planned)
-    const dependents = running && effect === 'stop' ? await findDependents(tools, running) : undefined
-    return { image: planned.spec.template.spec.containers[0].image, effect, dependents }
+    const staysPaused = isPausedByCommand(running) && !(isApplied && endsPause(facts))
+    const effect = staysPaused ? 'stay paused' : podEffect(running, previous, planned)
+    const warnings = effect === 'stop' ? await pauseWarnings(session) : []
+    return { image: planned.spec.template.spec.containers[0].image, effect, warnings }
   }
   await requirePermissions(tools, chartPermissions(isApplied ? objects : [], isNewNamespace))
   if (options.dryRun === 'client') return void options.showPlan(draft, facts, await podsOf(agent))
@@ -155,11 +159,15 @@ export async function readFacts(
     tools.listNamed<PodObject>('pods', 'starling'),
     findAgent(tools),
   ])
-  // A pause that a patch has started becomes a value, so that this run does not end it.
-  const wasPaused = found !== undefined && isPaused(found.values, written ? undefined : running)
-  const release = wasPaused ? { ...found, values: pausedValues(found.values, chart.defaults) } : found
+  // The values follow the DaemonSet's selector, so that this run neither ends nor starts a pause.
+  const hasPauseLabel = found !== undefined && isPaused(found.values, written ? undefined : running)
+  const release =
+    found && (hasPauseLabel || isPaused(found.values))
+      ? { ...found, values: (hasPauseLabel ? pausedValues : resumedValues)(found.values, chart.defaults) }
+      : found
+  const wasPaused = hasPauseLabel || isPausedByCommand(running)
   // A paused node still holds its data, so the plan treats it like one that runs Starling.
-  const pausedNodes = nodes.filter(({ name }) => wasPaused && !found.values.skippedNodes?.includes(name))
+  const pausedNodes = nodes.filter(({ name }) => wasPaused && !found?.values.skippedNodes?.includes(name))
   const portsOf = ({ spec }: PodObject) => [
     ...(spec.containers[0].ports ?? []).map(({ containerPort }) => containerPort),
     release?.values.ports?.plain ?? 0,
@@ -205,7 +213,11 @@ async function rollOut(session: InstallerSession, facts: InstallFacts, plan: Ins
   for (const warning of await applyRelease(tools, release, plan.values)) session.report(warning)
   await retryFailedPods(tools, pods)
   session.report('Applied the Helm release.')
-  if (isPaused(plan.values)) return pods.length > 0 ? finishPause(session, pods) : reportPaused(session)
+  const agent = await findAgent(tools)
+  const staysPaused = isPausedByCommand(agent) && !endsPause(facts)
+  if (agent && isPausedByCommand(agent) && !staysPaused) await removePausedNodeName(tools, agent)
+  if (staysPaused || isPaused(plan.values))
+    return pods.length > 0 ? finishPause(session) : reportPaused(session)
   const onStall = () => reportRestarts(session, pods)
   await verifyRollout(session, facts, plan, onStall).finally(onStall)
 }

@@ -166,6 +166,15 @@ async function removePauseLabels(tools: ClusterTools): Promise<void> {
   if (agent !== undefined) await patchSelector(tools, agent.metadata.name, pauseLabelsOf(agent), false)
 }
 
+/** Ends a pause that `kubectl starling pause` has started. */
+export async function removePausedNodeName(
+  tools: ClusterTools,
+  { metadata }: DaemonSetObject,
+): Promise<void> {
+  const patch = { spec: { template: { spec: { nodeName: null } } } }
+  await tools.kubectl(['patch', 'daemonset', metadata.name, `--patch=${JSON.stringify(patch)}`])
+}
+
 /** Adds labels to a DaemonSet's node selector, or removes them. */
 export async function patchSelector(
   tools: ClusterTools,

@@ -1,12 +1,14 @@
 import { advice } from '../../base/core/advice.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { findProblems } from './dependents.ts'
-import type { HelmRecord } from './helm-records.ts'
-import { type Installation, readInstallation, reportPaused } from './pause.ts'
+import { type HelmRecord, readRecords } from './helm-records.ts'
+import { reportPaused } from './pause.ts'
 import { isOlder, rollbackMark, rollbackTarget, wasApplied } from './plan/history.ts'
-import { isPaused } from './plan/paused.ts'
+import { isPaused, isPausedByCommand } from './plan/paused.ts'
+import { installerPermissions } from './plan/permissions.ts'
+import { refuseSecondInstallation, requirePermissions } from './preflight.ts'
 import { hasProgram } from './program.ts'
-import { applyRecord } from './release.ts'
+import { applyRecord, findAgent, findRelease } from './release.ts'
 import type { InstallerSession } from './session.ts'
 import type { ClusterTools } from './tools.ts'
 import { waitForAgents } from './wait-for-agents.ts'
@@ -35,26 +37,38 @@ export interface RollbackOptions {
  */
 export async function rollBackCluster(session: InstallerSession, options: RollbackOptions): Promise<void> {
   const { tools } = session
-  const installation = await readInstallation(tools)
-  const { agent, release, history } = installation
+  const { agent, release, history } = await readInstallation(tools)
   const last = history.at(-1)
   if (release === undefined || last === undefined)
     throw new StarlingError('INSTALL_FAILED', 'Starling runs here without a Helm history of its own', {
       hint: 'revert the upgrade in Git, or with the tool that installed it',
     })
-  const to = await findTarget(tools, installation, options.version)
+  const to = await findTarget(tools, history, options.version)
   const paused = isPaused(last.values, agent)
+  const staysPaused = paused || isPausedByCommand(agent)
   // A failed `helm rollback` has recorded the earlier settings, although the pods still have the later ones.
   const from = (last.description.startsWith(rollbackMark) && history.findLast(wasApplied)) || last
-  options.showPlan({ from, to, staysPaused: paused })
+  options.showPlan({ from, to, staysPaused })
   if (isOlder(to.version, versionWithLinks) && !isOlder(versionWithLinks, from.version))
     await warnOfEditedFiles(session)
   if (options.dryRun) return
   await session.confirm('Roll back?')
   await applyRecord(tools, release, to, { paused, description: `${rollbackMark} to ${to.number}` })
   session.report(`Applied Starling ${to.version}.`)
-  if (paused) reportPaused(session)
+  if (staysPaused) reportPaused(session)
   else await waitForAgents(session, to.values.skippedNodes ?? [])
+}
+
+/** @throws StarlingError INSTALL_FAILED if the namespace has no Starling */
+async function readInstallation(tools: ClusterTools) {
+  await requirePermissions(tools, installerPermissions(tools.namespace))
+  const [agent, release] = await Promise.all([findAgent(tools), findRelease(tools)])
+  if (agent !== undefined)
+    return { agent, release, history: release ? await readRecords(tools, release.name) : [] }
+  await refuseSecondInstallation(tools, release)
+  throw new StarlingError('INSTALL_FAILED', `the namespace ${tools.namespace} has no DaemonSet of Starling`, {
+    hint: `check --context and --namespace, or run ${advice.plugin('install')}`,
+  })
 }
 
 async function warnOfEditedFiles(session: InstallerSession): Promise<void> {
@@ -69,7 +83,7 @@ async function warnOfEditedFiles(session: InstallerSession): Promise<void> {
 
 async function findTarget(
   tools: ClusterTools,
-  { history }: Installation,
+  history: readonly HelmRecord[],
   version: string | undefined,
 ): Promise<HelmRecord> {
   const refuse = (message: string, hint = 'run bin/kubectl-starling install in a clone of that version') =>

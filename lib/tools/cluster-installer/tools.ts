@@ -41,8 +41,13 @@ export class ClusterTools {
     return runTool(program, args, { ...options, signal: this.#signal })
   }
 
+  /** The options with which kubectl and the plugin's script reach this cluster and namespace. */
+  get kubectlOptions(): readonly string[] {
+    return [...this.#target.options, `--namespace=${this.namespace}`]
+  }
+
   kubectl(args: readonly string[], options?: ToolOptions): Promise<string> {
-    return this.run('kubectl', [...this.#target.options, `--namespace=${this.namespace}`, ...args], options)
+    return this.run('kubectl', [...this.kubectlOptions, ...args], options)
   }
 
   helm(args: readonly string[], input?: string): Promise<string> {

@@ -23,13 +23,13 @@ export const pauseFaultTests = (helm: 'helm' | 'helm3') =>
       assert.doesNotMatch(output, /CHANGED_OUTSIDE_HELM/)
     })
 
-    step('names what a pause would break', async ({ cluster, plugin }) => {
+    step('names what a pause would break', async ({ cluster, plugin, script }) => {
       const archive = join(cluster.dir, 'app.tar')
       await writeOciArchive(archive, [{ name: 'local.test/app:dev', image: await sleepingImage('app') }])
       await plugin(`import ${archive}`)
       await plugin('outage images.test --for 10m')
       assert.match(
-        await plugin('pause --dry-run'),
+        await script('pause --dry-run'),
         /images\.test.*app:dev.*blocked\.test.*example\.com\/new/s,
       )
     })
@@ -46,13 +46,14 @@ export const pauseFaultTests = (helm: 'helm' | 'helm3') =>
         waiting,
       )
       for (const text of await lab.hosts()) assert.match(text, mirrorEntry)
-      await lab.plugin('pause')
+      assert.doesNotMatch(await lab.script('pause'), /POD_/)
       await lab.assertPaused()
       for (const text of await lab.hosts()) assert.match(text, /blocked\.test/)
     })
 
     step('rolls back while the pods crash, and only once', async ({ plugin, failing, assertRuns }) => {
-      await plugin(`install --set 'config.node.zone=\${UNSET}'`)
+      // The release still has the limit that Kubernetes has rejected.
+      await plugin(`install --set 'resources.limits.memory=512Mi,config.node.zone=\${UNSET}'`)
       assert.match(await failing('resume'), /POD_FAILED/)
       await plugin('rollback')
       await plugin('rollback')

@@ -1,7 +1,7 @@
 // A cluster whose release moves between 0.11.0 and the current code, beside continuous pulls.
 
 import assert from 'node:assert/strict'
-import { cp } from 'node:fs/promises'
+import { cp, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { after, before, it } from 'node:test'
 import { keptNamespace } from '../../../lib/base/core/kept-image.ts'
@@ -35,6 +35,10 @@ async function openLab(cluster: KubeCluster, tools: KubePrograms) {
   const next = join(cluster.dir, 'next')
   await cp(dirname(dirname(await builtBin())), next, { recursive: true, verbatimSymlinks: true })
   await stampVersion(next, readPackageFile().version, nextVersion)
+  const alone = join(cluster.dir, 'alone')
+  await cp(join(next, 'bin', 'kubectl-starling'), join(alone, 'kubectl-starling'))
+  for (const name of ['node', 'helm'])
+    await writeFile(join(alone, name), '#!/bin/sh\nexit 127\n', { mode: 0o755 })
   const pluginIn = (bin: string) => `env PATH=${dirname(process.execPath)}:$PATH ${bin}/kubectl-starling`
   const kubectl = (...args: readonly string[]) => cluster.control.kubectl(...inStarling, ...args)
   const onNodes = (script: string) => Promise.all(nodes.map((node) => node.type('sh', '-c', script)))
@@ -44,6 +48,12 @@ async function openLab(cluster: KubeCluster, tools: KubePrograms) {
     kubectl,
     onNodes,
     plugin: (words: string) => shell(`${pluginIn(`${next}/bin`)} ${words} 2>&1`),
+    /** Runs the plugin's script without its package, Node.js and Helm. */
+    script: (words: string) => shell(`env PATH=${alone}:$PATH kubectl starling ${words} 2>&1`),
+    helmUpgrade: (options: string) =>
+      shell(
+        `helm upgrade starling ${next}/deploy/helm/starling -n starling --reset-then-reuse-values ${options}`,
+      ),
     failing: (words: string) => failingOutput(shell, `${pluginIn(`${next}/bin`)} ${words}`),
     values: async () => JSON.parse(await shell('helm get values starling -n starling -o json')),
     pods: (field = 'metadata.name') =>

@@ -144,12 +144,7 @@ describe('a cluster with several platforms', () => {
       linux1: { discardsLayers: true },
       linux2: { discardsLayers: true, pullsWithSoci: true },
     })
-    const text = planText(
-      planInstall(facts),
-      facts,
-      { image: 'node', effect: 'start', dependents: undefined },
-      'ns',
-    )
+    const text = planText(planInstall(facts), facts, { image: 'node', effect: 'start', warnings: [] }, 'ns')
     assert.match(text, /^nodes: +linux1\n.*: +auto, linux2;/m)
     assert.equal(text.match(/linux2/g)?.length, 1)
   })
@@ -197,12 +192,7 @@ describe('the zones of the Nodes', () => {
       labels: { ...node.labels, ...(zones[index] !== '-' && { [label]: `zone-${zones[index]}` }) },
     }))
     const plan = planInstall({ ...facts, nodes })
-    const text = planText(
-      plan,
-      { ...facts, nodes },
-      { image: '', effect: 'start', dependents: undefined },
-      '',
-    )
+    const text = planText(plan, { ...facts, nodes }, { image: '', effect: 'start', warnings: [] }, '')
     const { zoneFromNode, keepUsed } = plan.effective as {
       zoneFromNode: boolean
       keepUsed: { crossZones: boolean }
@@ -250,7 +240,7 @@ describe('a platform that configures containerd itself', () => {
     ] as const) {
       const facts = factsOf([name], { [name]: {} }, more)
       const plan = planInstall(facts)
-      const text = planText(plan, facts, { image: 'node', effect: 'start', dependents: undefined }, 'ns')
+      const text = planText(plan, facts, { image: 'node', effect: 'start', warnings: [] }, 'ns')
       assert.equal(/^in an outage: +private images fail/m.test(text), !isPromised)
       assert.equal('public' in plan.values, isPromised || 'release' in more)
     }

@@ -11,8 +11,6 @@ const restart = 'systemctl try-restart containerd'
 const hostsFile = 'certs.d/registry.test/hosts.toml'
 const upgrade = onCluster('install', { installedBy: 'helm' })
 const uninstall = onCluster('uninstall', { installedBy: 'helm' })
-const pause = onCluster('pause', { installedBy: 'helm' })
-const resume = onCluster('resume', { installedBy: 'helm', isPaused: true })
 const rollback = onCluster('rollback', { installedBy: 'helm' })
 const workload = objectOf('Pod', 'app', 'app', {
   spec: { nodeName: 'a', containers: [{ name: 'app', image: 'app' }] },
@@ -53,8 +51,6 @@ const dryRuns: readonly (readonly [string, Scene, string[], string[]])[] = [
     ['kustomization.yaml'],
   ],
   ['kubectl starling uninstall', uninstall, ['--yes'], ['helm uninstall', 'patch starling-cleanup']],
-  ['kubectl starling pause', pause, ['--yes'], ['helm upgrade']],
-  ['kubectl starling resume', resume, ['--yes'], ['helm upgrade']],
   ['kubectl starling rollback', rollback, ['--yes'], ['helm upgrade']],
   ['kubectl starling repair', repair, ['--yes'], ['repair-start']],
 ]
@@ -66,8 +62,6 @@ const prompts: readonly (readonly [string, Scene, string, number, string])[] = [
   ['starling uninstall', host.uninstall, '--restart-containerd', 1, restart],
   ['kubectl starling install', upgrade, '--yes', 2, 'helm upgrade'],
   ['kubectl starling uninstall', uninstall, '--yes', 1, 'helm uninstall'],
-  ['kubectl starling pause', pause, '--yes', 1, 'helm upgrade'],
-  ['kubectl starling resume', resume, '--yes', 1, 'helm upgrade'],
   ['kubectl starling rollback', rollback, '--yes', 1, 'helm upgrade'],
   ['kubectl starling repair', repair, '--yes', 1, 'repair-start'],
 ]

@@ -115,13 +115,15 @@ export class FakeHelm {
     return 'Installed.\n\nWARNING: from the notes'
   }
 
-  /** Like Helm 3, this keeps the labels that a patch has added to the selector. */
+  /** Like Helm 3, this keeps the labels that a patch has added to the selector. Every Helm keeps a `nodeName`. */
   #apply(agent: ReturnType<typeof render> | undefined): void {
     const isAgent = ({ kind, metadata }: KubeObject) => kind === 'DaemonSet' && metadata.name === 'starling'
     const live = this.#cluster.objects.find(isAgent) as typeof agent
     const patched = live?.spec.template.spec.nodeSelector['starling-off']
     if (agent !== undefined && patched !== undefined)
       agent.spec.template.spec.nodeSelector['starling-off'] = patched
+    const { nodeName } = Object(live?.spec.template.spec)
+    if (agent !== undefined && nodeName) Object.assign(agent.spec.template.spec, { nodeName })
     this.#cluster.objects = [
       ...this.#cluster.objects.filter((one) => !isAgent(one)),
       ...(agent ? [agent] : []),

@@ -150,6 +150,11 @@ export class FakeKubernetes {
       this.#runTasks()
       return output
     }
+    if (program.endsWith('/kubectl-starling')) {
+      this.commands.push(`script ${args.slice(0, 2).join(' ')} (${this.names('Pod').length})`)
+      options.onStderr?.('progress\nwarning: from the script\n')
+      return ''
+    }
     // The only other program is the build, whose output may be empty.
     if (program !== 'helm') return mkdir(args[1] ?? '').then(() => '')
     if (args[0] === 'upgrade' || args[0] === 'uninstall') this.changes.push(`helm ${args[0]}`)
@@ -160,7 +165,8 @@ export class FakeKubernetes {
   #withPods(object: KubeObject): KubeObject[] {
     if (!isDaemonSet(object)) return [object]
     const { spec } = object.spec.template
-    const nodes = Object.keys(spec.nodeSelector ?? {}).length === 0 ? (this.#setup.nodes ?? ['a']) : []
+    const isPlaced = Object.keys(spec.nodeSelector ?? {}).length === 0 && !spec.nodeName
+    const nodes = isPlaced ? (this.#setup.nodes ?? ['a']) : []
     const pods = nodes.map((nodeName) => {
       const { name: owner, uid, namespace, labels } = object.metadata
       const name = `${owner}-${nodeName}`
@@ -234,12 +240,10 @@ export class FakeKubernetes {
         this.changes.push(`patch ${names}`)
         for (const daemonSet of this.objects.filter(isSelected).filter(isDaemonSet)) {
           const { spec } = daemonSet.spec.template
-          const labels = {
-            ...spec.nodeSelector,
-            ...JSON.parse(optionOf('patch') ?? '').spec.template.spec.nodeSelector,
-          }
-          Object.assign(spec, {
-            nodeSelector: Object.fromEntries(Object.entries(labels).filter(([, value]) => value !== null)),
+          const { nodeSelector, ...others } = JSON.parse(optionOf('patch') ?? '').spec.template.spec
+          const labels = Object.entries({ ...spec.nodeSelector, ...nodeSelector })
+          Object.assign(spec, others, {
+            nodeSelector: Object.fromEntries(labels.filter(([, value]) => value !== null)),
           })
         }
         return ''
@@ -297,7 +301,7 @@ export class FakeKubernetes {
 }
 
 export function onCluster(
-  command: 'install' | 'uninstall' | 'pause' | 'resume' | 'rollback' | 'repair',
+  command: 'install' | 'uninstall' | 'rollback' | 'repair',
   setup: Setup = {},
 ): Scene {
   return async (t, ...options) => {

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
+import { pausedNodeName } from '../../../lib/tools/cluster-installer/plan/paused.ts'
 import { FakeKubernetes, type Setup } from '../../tools/guards/fake-kubernetes.ts'
 
 export const nodes = ['a', 'b']
@@ -35,10 +36,16 @@ export function failAt(cluster: FakeKubernetes, command: RegExp): void {
   }
 }
 
-export const patchOff = (cluster: FakeKubernetes) =>
+export const patchPods = (cluster: FakeKubernetes, spec: object) =>
   cluster.kubectl([
     'patch',
     'daemonset',
     'starling',
-    '--patch={"spec":{"template":{"spec":{"nodeSelector":{"starling-off":"true"}}}}}',
+    `--patch=${JSON.stringify({ spec: { template: { spec } } })}`,
   ])
+
+export const patchOff = (cluster: FakeKubernetes) =>
+  patchPods(cluster, { nodeSelector: { 'starling-off': 'true' } })
+
+/** Makes the change of `kubectl starling pause`. */
+export const pause = (cluster: FakeKubernetes) => patchPods(cluster, { nodeName: pausedNodeName })

@@ -27,7 +27,6 @@ export function createInstaller(context: CliContext): Command {
   const program = emptyProgram(context, 'kubectl starling')
   addInstall(program, context)
   addUninstall(program, context)
-  addPauseAndResume(program, context)
   addRollback(program, context)
   addRepair(program, context)
   addBootConfig(program, context)
@@ -92,7 +91,6 @@ function addInstall(program: Command, context: CliContext): void {
     .action(async (kubectlOptions: readonly string[], options: Options) => {
       const { runInstaller } = await import('./run.ts')
       const { asComments, planText, valuesText } = await import('./text.ts')
-      const { dependentLines } = await import('./pause-text.ts')
       const { containerdEditsText, manualStepsText } = await import('./containerd-text.ts')
       const { installOnCluster } = await import('../../cluster-installer/install.ts')
       const { writeManifests } = await import('../../cluster-installer/write-manifests.ts')
@@ -112,8 +110,7 @@ function addInstall(program: Command, context: CliContext): void {
           dryRun: options.dryRun,
           showPlan(plan, facts, pods) {
             session.report(`\n${planText(plan, facts, pods, options.namespace)}`)
-            for (const line of pods.dependents ? dependentLines(pods.dependents) : [])
-              context.note(`warning: ${printable(line)}`)
+            for (const line of pods.warnings) context.note(printable(line))
             const edits = containerdEditsText(facts.inspections, plan.distribution)
             for (const steps of [edits, manualStepsText(plan, facts)]) if (steps !== '') session.report(steps)
             if (options.dryRun !== undefined) context.write(valuesText(plan.values))
@@ -163,30 +160,6 @@ function addUninstall(program: Command, context: CliContext): void {
     })
 }
 
-function addPauseAndResume(program: Command, context: CliContext): void {
-  const descriptions = {
-    pause:
-      'Stop Starling on every node, so that containerd pulls directly from the registries. The settings, imports and kept copies stay. The plan names what would stop working.',
-    resume: 'Start Starling after a pause, with the installed version and settings, and wait for its pods.',
-  }
-  for (const [name, description] of Object.entries(descriptions))
-    addCommand(program, name, description)
-      .option('--dry-run', 'stop after the plan')
-      .action(async (kubectlOptions: readonly string[], options: PlanFlags) => {
-        const { runInstaller } = await import('./run.ts')
-        const { pauseText, resumeText } = await import('./pause-text.ts')
-        const { pauseCluster, resumeCluster } = await import('../../cluster-installer/pause.ts')
-        const [change, planText] = name === 'pause' ? [pauseCluster, pauseText] : [resumeCluster, resumeText]
-        await runInstaller(context, kubectlOptions, options, (session) =>
-          change(session, {
-            dryRun: options.dryRun === true,
-            showPlan: (version, dependents) =>
-              session.report(`\n${planText(version, options.namespace, dependents)}`),
-          }),
-        )
-      })
-}
-
 function addRollback(program: Command, context: CliContext): void {
   addCommand(
     program,
@@ -197,7 +170,7 @@ function addRollback(program: Command, context: CliContext): void {
     .option('--dry-run', 'stop after the plan')
     .action(async (kubectlOptions: readonly string[], options: PlanFlags & { readonly to?: string }) => {
       const { runInstaller } = await import('./run.ts')
-      const { rollbackText } = await import('./pause-text.ts')
+      const { rollbackText } = await import('./rollback-text.ts')
       const { rollBackCluster } = await import('../../cluster-installer/rollback.ts')
       await runInstaller(context, kubectlOptions, options, (session) =>
         rollBackCluster(session, {

@@ -21,7 +21,7 @@ import type { ClusterRemoval } from '../../cluster-installer/uninstall.ts'
 import { toYaml } from '../../cluster-installer/yaml-text.ts'
 import { formatFacts } from '../output.ts'
 
-export const registriesText = (names: readonly string[]) =>
+const registriesText = (names: readonly string[]) =>
   names.map((name) => (name === '*' ? '* (all)' : name)).join(', ')
 export const when = (condition: unknown, line: string) => (condition ? [line] : [])
 

@@ -40,7 +40,8 @@ function manualFields(running: DaemonSetObject, planned: DaemonSetObject) {
 
 /** The plan reports a pause itself. */
 function unpausedSpec({ spec }: DaemonSetObject): DaemonSetObject['spec'] {
-  const pod = { ...spec.template.spec, nodeSelector: withoutPauseLabels(spec.template.spec.nodeSelector) }
+  const { nodeName: _, nodeSelector, ...others } = spec.template.spec
+  const pod = { ...others, nodeSelector: withoutPauseLabels(nodeSelector) }
   return { ...spec, template: { ...spec.template, spec: pod } }
 }
 

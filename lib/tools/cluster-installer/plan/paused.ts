@@ -1,8 +1,11 @@
-// A paused DaemonSet selects a label that no node has. Kubernetes then stops all of its pods together, whatever their state.
+// A paused DaemonSet matches no node. The chart value `paused` adds a label to its node selector. `kubectl starling pause` sets its
+// `nodeName` instead, which Helm does not manage, and so keeps in an upgrade or a rollback.
 
 import type { DaemonSetObject } from './objects.ts'
 import type { ChartValues } from './values.ts'
 
+/** The same as in bin/kubectl-starling. */
+export const pausedNodeName = 'paused.starling.invalid'
 export const pausedLabel = 'starling/paused'
 /** The manual of 0.11.0 patched the second label into the DaemonSet. */
 const pauseLabels = [pausedLabel, 'starling-off']
@@ -13,11 +16,17 @@ export const pauseLabelsOf = (agent: DaemonSetObject | undefined): string[] =>
 export const withoutPauseLabels = <T>(selector: Readonly<Record<string, T>> | null | undefined) =>
   Object.fromEntries(Object.entries(selector ?? {}).filter(([label]) => !pauseLabels.includes(label)))
 
-/** Whether the values pause the release, or a patch has paused its DaemonSet. */
-export const isPaused = (values: ChartValues, agent?: DaemonSetObject): boolean =>
-  values.paused === true ||
-  pauseLabels.some((label) => values.nodeSelector?.[label]) ||
-  pauseLabelsOf(agent).length > 0
+export const isPausedByCommand = (agent: DaemonSetObject | undefined): boolean =>
+  agent?.spec.template.spec.nodeName === pausedNodeName
+
+/**
+ * Whether the node selector pauses the release. If its DaemonSet exists, that decides: a patch can start such a pause, and
+ * `kubectl starling resume` can end it, without changing the values.
+ */
+export function isPaused(values: ChartValues, agent?: DaemonSetObject): boolean {
+  if (agent !== undefined) return pauseLabelsOf(agent).length > 0
+  return values.paused === true || pauseLabels.some((label) => values.nodeSelector?.[label])
+}
 
 /** @param defaults a chart's values.yaml. The charts up to 0.11.0 reject the value `paused`. */
 export const supportsPause = (defaults: ChartValues): boolean => Object.hasOwn(defaults, 'paused')

@@ -14,8 +14,6 @@ interface Task {
   readonly name: string
   readonly args: readonly string[]
   readonly env?: readonly Named[] | undefined
-  /** The task gets all of the agent's volumes, instead of only its program. */
-  readonly hasAgentVolumes?: boolean
   /** `path` is a directory of the host. */
   readonly mounts: readonly {
     readonly name: string
@@ -65,18 +63,6 @@ export function cleanupDaemonSet(
   })
 }
 
-/** Removes the mirror from hosts.toml after a pause. Undefined if the agents do not manage those files, or their version lacks this step. */
-export function withdrawalDaemonSet(agent: DaemonSetObject): DaemonSetObject | undefined {
-  if (agent.metadata.annotations?.['starling/withdraws'] !== 'true') return undefined
-  return taskDaemonSet(agent, {
-    name: cleanupName,
-    args: ['installer', 'withdraw'],
-    env: agent.spec.template.spec.containers[0].env,
-    hasAgentVolumes: true,
-    mounts: [],
-  })
-}
-
 export function secretOf(agent: DaemonSetObject, volume: string): string | undefined {
   return agent.spec.template.spec.volumes.find(({ name }) => name === volume)?.secret?.secretName
 }
@@ -90,7 +76,6 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
   const { metadata, spec: pod } = agent.spec.template
   const { image, imagePullPolicy, command, securityContext, volumeMounts = [] } = pod.containers[0]
   const isProgram = ({ name }: Named) => name === 'program' || name === 'program-parts'
-  const isMounted = (volume: Named) => task.hasAgentVolumes || isProgram(volume)
   // Without requests, the pod also fits on a full node.
   const resources = { requests: { cpu: '0', memory: '0' }, limits: { memory: '256Mi' } }
   const common = {
@@ -138,7 +123,7 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
               args: task.args,
               env: task.env,
               volumeMounts: [
-                ...volumeMounts.filter(isMounted),
+                ...volumeMounts.filter(isProgram),
                 ...task.mounts.map(({ path: _, ...mount }) => mount),
               ],
             },
@@ -151,7 +136,7 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
             },
           ],
           volumes: [
-            ...pod.volumes.filter(isMounted),
+            ...pod.volumes.filter(isProgram),
             ...task.mounts.map(({ name, path }) => ({ name, hostPath: { path } })),
           ],
         },
