@@ -63,14 +63,13 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
           const { status } = await get<{ status: { containerStatuses?: { imageID: string }[] } }>(
             `namespaces/default/pods/${name}`,
           )
-          return status.containerStatuses?.[0]?.imageID
+          return status.containerStatuses?.[0]?.imageID || undefined
         },
         { ...waiting, what: `${name} of ${repository} starts` },
       )
       const { items } = await get<{ items: { message: string; count: number }[] }>(
         `namespaces/default/events?fieldSelector=involvedObject.name=${name},reason=Failed`,
       )
-      await cluster.control.kubectl('delete', 'pod', name, '--wait=false')
       const failed = items.filter(({ message }) => message.startsWith('Failed to pull'))
       return {
         build: imageId.replace(/.*@/, ''),

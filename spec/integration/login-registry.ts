@@ -80,7 +80,7 @@ export async function startLoginRegistry(
       if (status === 401) response.setHeader('www-authenticate', `${scheme} realm="${realm}",service="lab"`)
       response.writeHead(status, { 'content-length': 0 }).end()
     }
-    if (failsAt === 'challenge' || failsAt === kind) return fail(503)
+    if (failsAt === 'challenge' || (failsAt === 'token' && kind === 'token')) return fail(503)
     if (user === 'expired') return fail(401)
     if (kind === 'token') return void response.end(JSON.stringify({ token: user, access_token: user }))
     const needsLogin = scheme === 'Bearer' || admits !== 'anyone'

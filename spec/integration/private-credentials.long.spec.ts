@@ -246,7 +246,11 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     using emptied = await startFailingRegistry(world.lab, 404, /manifests|blobs/)
     for (const failure of [blocking, refusingTokens, emptied]) {
       route(failure)
-      await pull(second, name)
+      // A refusal may concern only one of the pod's secrets, so it can cost one back-off.
+      await pull(second, name).catch(async () => {
+        await elapse(10_000, "the kubelet's back-off")
+        await pull(second, name)
+      })
       assert.equal(await outlook(third, name), 'public')
     }
   })

@@ -171,6 +171,18 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
       assert.equal(await pull(lab.node(index), repository, expired, valid), current)
   })
 
+  it('with public.duringOutage, further secrets cost no requests of Starling either', async () => {
+    await onEachNode(({ starling }) => setPrivate(starling, 'auto', { public: { duringOutage: true } }))
+    await onEachNode(async (node) => {
+      const repository = `team/${count++}`
+      front.rules.set(repository, { ...bearer, admits: 'valid', latencyMs: 300 })
+      await pull(node, repository, expired)
+      const requests = front.ownRequests.get(repository)
+      await pull(node, repository, expired, foreign, expired)
+      assert.equal(front.ownRequests.get(repository), requests)
+    })
+  })
+
   describe('without private', () => {
     before(() => onEachNode(({ starling }) => setPrivate(starling, [], { public: undefined })))
     keepsThePromises('unrestricted')

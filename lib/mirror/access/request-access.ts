@@ -13,7 +13,10 @@ export interface RequestAccessOptions extends ManifestStore {
   readonly settings: () => AccessSettings
   /** The original repositories that a rewritten name may stand for. */
   readonly originalsOf: (registry: string, asked: string) => readonly string[]
-  readonly images: Pick<OpenImages, 'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf'>
+  readonly images: Pick<
+    OpenImages,
+    'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf' | 'accessOfName'
+  >
   /** Whether a live node has imported the image under this repository, or this node is importing it. */
   readonly isImport: (image: BlobName) => boolean
   /** Adopts the refusals of holders that run 0.7.0 or earlier, which do not announce them. Never rejects. */
@@ -43,11 +46,15 @@ export class RequestAccess {
     return isListedPrivate(this.#options.settings(), name)
   }
 
-  /** Returns why a local client's request is declined, or undefined if it may be served. */
+  /**
+   * Returns why a local client's request is declined, or undefined if it may be served.
+   * @param hasJustRefused the registry has just demanded credentials for the name, so it needs no new check for an outage
+   */
   async refusal(
     registry: string,
     query: LookupQuery,
     builds?: ManifestName['builds'],
+    hasJustRefused = false,
   ): Promise<string | undefined> {
     const { target, fromPeer, fromStarling = false, head = false, anonymous = false } = query
     const asksFirst = !fromPeer && !fromStarling && (head || target.kind === 'tag')
@@ -62,7 +69,7 @@ export class RequestAccess {
       )
     }
     if (!this.guards(registry)) return undefined
-    if (await this.#isOpen(registry, query, builds)) return undefined
+    if (await this.#isOpen(registry, query, builds, hasJustRefused)) return undefined
     const name = `${registry}/${target.repository}`
     return asksFirst
       ? `${name} may be private, so ${registry} must authorize the pull`
@@ -73,6 +80,7 @@ export class RequestAccess {
     registry: string,
     { target, anonymous = false, boot }: LookupQuery,
     builds: ManifestName['builds'],
+    hasJustRefused: boolean,
   ): Promise<boolean> {
     const { images, settings, originalsOf } = this.#options
     const reference = target.kind === 'tag' ? target.tag : target.digest
@@ -80,6 +88,8 @@ export class RequestAccess {
       const name = { registry, repository, reference, ...(builds && { builds }) }
       if (imageAccess(settings(), name).isOpen) return true
       if (anonymous) return images.isOpenToAnyClient(name)
+      const awaitsOutage = hasJustRefused && settings().outageAudience === 'all'
+      if (awaitsOutage && !images.accessOfName(name, 'withholds').isOpen) return false
       return images.isOpen(name, boot !== undefined)
     }
     const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))

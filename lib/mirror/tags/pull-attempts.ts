@@ -11,7 +11,7 @@ import type { TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
 import { hasFailedPull, listingMs, type PulledName, pullingPods } from '../access/rules/pulling-pods.ts'
 import { keyOf } from '../access/verdict.ts'
-import { retryMs } from './tag-pulls.ts'
+import { maxResolveMs, retryMs } from './tag-pulls.ts'
 
 /** The kubelet's first back-off is ten seconds, so no retry comes sooner. */
 const backOffMs = 9_000
@@ -121,6 +121,8 @@ export class PullAttempts {
       const { name, round } = history
       if (name.registry !== registry || name.repository !== original || !round.isPending) continue
       const nowMs = this.#options.clock.monotonicMs()
+      // A request by digest names no tag, and an earlier pull of another tag has probably succeeded.
+      if (nowMs - round.leftMs > maxResolveMs) continue
       this.#withhold(round)
       this.#fail(history, nowMs)
     }
@@ -198,7 +200,11 @@ export class PullAttempts {
       repeated.retries -= 1
       repeated.untilMs = nowMs + retrySpreadMs
     }
-    Object.assign(round, { isPending: true, isRetry: repeated !== undefined, endMs: nowMs })
+    Object.assign(round, {
+      isPending: true,
+      isRetry: repeated !== undefined,
+      endMs: nowMs + history.registryMs,
+    })
   }
 
   #endRound(history: History, nowMs: number): void {

@@ -43,7 +43,7 @@ export interface TagServices {
   /** Decides who resolves a tag under `resolveTags: current`. */
   readonly resolver: TagResolver
   readonly pulls: TagPulls
-  readonly attempts: Pick<PullAttempts, 'observe' | 'downloadFailed'>
+  readonly attempts: Pick<PullAttempts, 'observe' | 'downloadFailed' | 'refusalOf'>
   readonly failures: FailedPulls
   readonly pages?: Pick<RegistryPages, 'requested'>
   readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
@@ -60,6 +60,7 @@ export interface ReferencesOptions {
   readonly upstream: Pick<UpstreamReach, 'decidesTag'>
   readonly tags: Pick<TagServices, 'builds' | 'namespaces' | 'pullFailed' | 'served'> & {
     readonly resolver: Pick<TagResolver, 'begin' | 'record'>
+    readonly attempts?: Pick<PullAttempts, 'refusalOf'>
   }
   readonly tagSource: Pick<TagSource, 'whyRegistry'>
   /** Tags that `starling spread` is resolving at the registry right now. */
@@ -197,7 +198,10 @@ export function createReferences(options: ReferencesOptions) {
     const isLocalTag = target.kind === 'tag' && !fromPeer && !fromStarling
     // Both checks may wait for the registry, so they run concurrently.
     const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
-    const refusal = await access.refusal(registry, query, only)
+    const reference = target.kind === 'tag' ? target.tag : target.digest
+    const name = { registry, repository: target.repository, reference }
+    const hasJustRefused = query.head && query.entry && options.tags.attempts?.refusalOf(name)
+    const refusal = await access.refusal(registry, query, only, Boolean(hasJustRefused))
     if (refusal !== undefined) return miss(registry, 'private', refusal)
     if (!isLocalTag) return undefined
     if (isBypassed(registry, target.repository, target.tag)) {

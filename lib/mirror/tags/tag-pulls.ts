@@ -8,7 +8,7 @@ import type { TagCheck } from '../../base/core/tag-check.ts'
 /** An image that arrives later than this is not attributed to the pull. */
 const maxPullMs = 3_600_000
 /** Containerd's timeout for a response. A later request for a manifest belongs to another pull. */
-const maxResolveMs = 30_000
+export const maxResolveMs = 30_000
 const maxPulls = 1_024
 
 /** A pull within this time is a retry. It exceeds the kubelet's longest backoff. */

@@ -68,6 +68,7 @@ const auto = { private: 'auto', public: open }
 const credentials = (exceptions = {}) => ({ ...installed, public: { ...open, ...exceptions } })
 const byNamespace = { ...installedSettings, ...credentials(installedSettings.public) }
 const declared = credentials({ repositories: [`${registry}/team`] })
+const retry = { namespace: 'shop', isRetry: true } as const
 
 /** A situation, and the requests that each client is served. Every other request must be refused. */
 type Rule = readonly [title: string, Situation, Served]
@@ -92,14 +93,24 @@ export const furtherRules: readonly Rule[] = [
   ['on the private list', { keys: list, statuses: [200, 200] }, closed],
   [
     'in a public repository',
-    { keys: declared, statuses: [401, 401] },
+    { keys: declared, statuses: [401, 401], ...retry },
     { secondEntry: [...resolutions, 'HEAD layer'] },
+  ],
+  [
+    'in a public repository, before the kubelet has tried all secrets',
+    { keys: declared, statuses: [401, 401] },
+    { secondEntry: ['HEAD manifest', 'HEAD layer'] },
+  ],
+  [
+    "that needs credentials, on the kubelet's retry",
+    { keys: byNamespace, statuses: [401, 401], ...retry },
+    closed,
   ],
   ['that needs credentials, in an outage', { keys: credentials(), statuses: [401, 503] }, closed],
   ['that was never verified', { keys: credentials(), statuses: [503, 503] }, closed],
   [
     'that was once served anonymously',
-    { keys: credentials(), statuses: [200, 401] },
+    { keys: credentials(), statuses: [200, 401], ...retry },
     { secondEntry: resolutions },
   ],
   [

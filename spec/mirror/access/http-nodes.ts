@@ -49,6 +49,8 @@ export interface Situation {
   readonly isImport?: true
   /** The namespace of the pod that is pulling. The image has run in `shop`. */
   readonly namespace?: string
+  /** That pod's first pull has failed, and the kubelet's back-off has passed. */
+  readonly isRetry?: true
 }
 
 export type ClientKey = 'member' | 'none' | BootKeyKind
@@ -58,7 +60,7 @@ export interface Mirror extends AsyncDisposable {
   request(method: string, path: string, key: ClientKey): Promise<number>
 }
 
-export async function startHttpNodes({ keys, statuses, isImport, namespace }: Situation) {
+export async function startHttpNodes({ keys, statuses, isImport, namespace, isRetry }: Situation) {
   await using cleanup = new AsyncDisposableStack()
   let [status] = statuses
   const { digest: target, mediaType, size } = image.root
@@ -96,6 +98,14 @@ export async function startHttpNodes({ keys, statuses, isImport, namespace }: Si
   // The nodes cache a response for a minute.
   await nodes.pass(61_000)
   for (const node of nodes.running) node.store.pods = namespace === undefined ? [] : [podIn(namespace)]
+  for (const { store, request } of isRetry ? nodes.running : []) {
+    await request(registry, { target: { kind: 'tag', repository, tag: '1' }, head: true, entry: 'second' })
+    store.pods = store.pods.map((pod) => ({
+      ...pod,
+      images: pod.images.map((one) => ({ ...one, hasFailed: true })),
+    }))
+  }
+  if (isRetry) await nodes.pass(10_000)
 
   function startNodePlane(index: number): Promise<TestPlane> {
     const node = nodes.node(index)

@@ -43,6 +43,7 @@ function accessWith(options: Partial<RequestAccessOptions> = {}, origin = {}) {
         reference === 'open' || (builds?.[0] ?? reference) === openBuild,
       isOpenToAnyClient: async () => false,
       isOpenRepository: () => false,
+      accessOfName: () => ({ isOpen: false, reason: 'private' }),
       accessOf: ({ digest }) => ({ isOpen: digest === openBuild, reason: 'public' }),
     },
     originalsOf: (_, asked) => [asked],

@@ -189,3 +189,12 @@ it('a failed download counts like a refusal, once for each attempt', async () =>
   state.nowMs += 10_000
   assert.deepEqual([await attempt(false), await attempt(false)], ['cluster', undefined])
 })
+
+it("a failed download does not count for the repository's earlier pull", async () => {
+  const { state, attempts, attempt } = createNode()
+  await attempt(true)
+  state.nowMs += 60_000
+  attempts.downloadFailed({ ...name, digest: 'sha256:a' as never })
+  state.nowMs += 10_000
+  assert.deepEqual([await attempt(false), await attempt(true)], [undefined, 'registry'])
+})
