@@ -85,6 +85,43 @@ for (const release of await containerdReleases())
       }
     })
 
+    it("uses an entry in Docker's directory after that directory's own registries, and ignores a doubled one", async (t) => {
+      const dockerDir = '/etc/docker/certs.d'
+      const machine = await bootMachine(t, { [`${dockerDir}/other.test/hosts.toml`]: '' })
+      // Discarding selects the local pull, as the script's edit does.
+      const cri = { certsDir: [certsDir, dockerDir].map(machine.at).join(':'), discardsLayers: true }
+      const containerd = await startContainerd({ dir: machine.at('/c'), release, cri })
+      using client = openCri(containerd.socket)
+      const sourcesAfter = async (
+        seed: string,
+        change: (host: string, address: string) => Promise<unknown>,
+      ) => {
+        const image = await buildImage({ seed, layers: [{ sizeBytes: 1000 }] })
+        const seen: SeenRequest[] = []
+        await using registry = await startScriptedRegistry('registry', image, seen)
+        const { host } = new URL(registry.url)
+        const { address } = await startServingNode(t, image, seen)
+        await machine.boot({ address, dockerDir })
+        await change(host, address)
+        await client.pull(`${host}/app:1`)
+        return [...new Set(seen.map(({ of }) => of))]
+      }
+      const addOwn = (host: string) =>
+        machine.write(`${dockerDir}/${host}/hosts.toml`, `server = "http://${host}"\n[host]`)
+      const patchTalosTwice = async (_: string, address: string) => {
+        await formats.talos?.(machine, address)
+        const text = await machine.read(`${certsDir}/_default/hosts.toml`)
+        await machine.write(`${certsDir}/_default/hosts.toml`, text + text.replace('[host]\n', ''))
+      }
+      try {
+        assert.deepEqual(await sourcesAfter('entry', async () => {}), ['peer'])
+        assert.deepEqual(await sourcesAfter('own', addOwn), ['registry'])
+        assert.deepEqual(await sourcesAfter('twice', patchTalosTwice), ['registry'])
+      } finally {
+        await containerd.stop()
+      }
+    })
+
     for (const version of major < 2 ? ([2] as const) : ([2, 3] as const))
       it(`keeps its layers and both directories with the version ${version} file of EKS`, async (t) => {
         const before = containerdConfig(eksLayout(version), 'pause')

@@ -8,8 +8,10 @@ import type { RequestOptions } from 'node:https'
 import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import { readConfig } from '../../lib/base/config/config-files.ts'
 import { bootPaths } from '../../lib/base/core/boot-entry.ts'
 import { type BootKey, withoutBootKeys } from '../../lib/cluster/trust/boot-keys.ts'
+import { probeBootAddress } from '../../lib/tools/cluster-installer/pod/probe-boot.ts'
 import { createBootKeys, writeBootFiles, writeBootHosts } from '../support/boot-entry.ts'
 import { eventually } from '../support/eventually.ts'
 import { createCluster } from './harness/cluster.ts'
@@ -137,6 +139,15 @@ describe('a serving node', () => {
     const { ca, ...client } = tlsOf(keys.full)
     assert.equal(typeof (await holder.statusOf(`https://${address}${layerPath(image)}`, { ca })), 'string')
     assert.equal(typeof (await holder.statusOf(serving.layerUrl(image), client)), 'string')
+  })
+
+  it("passes the address test of boot-config, unlike a closed port or the members' port", async () => {
+    const config = await readConfig(serving.configFile)
+    const outcomeOf = async (port: number, key = keys.full) =>
+      (await probeBootAddress(config, { address: { host: serving.address, port }, key })).outcome
+    assert.equal(await outcomeOf(ports.other), 'reached')
+    assert.equal(await outcomeOf(ports.other, (await createBootKeys()).full), 'no-key')
+    for (const port of [1, ports.registry]) assert.equal(await outcomeOf(port), 'failed')
   })
 
   it('refuses a revoked key and warns about it, while the other key still works', async (t) => {
