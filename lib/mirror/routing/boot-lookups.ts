@@ -10,7 +10,7 @@ import {
   miss,
 } from '../../base/core/lookup.ts'
 import { within } from '../../base/system/within.ts'
-import type { HeldImage } from '../access/verdict.ts'
+import type { OutageWitnesses } from '../access/outage-witnesses.ts'
 import { originalNamesIn } from '../tags/original-names.ts'
 import { createReferences, type ReferencesOptions, type Resolved } from '../tags/references.ts'
 import { findInOtherRegistries, type OtherRegistriesOptions } from './other-registries.ts'
@@ -23,8 +23,8 @@ const decisionMs = 4_500
 
 export interface BootLookupOptions extends ReferencesOptions, Pick<OtherRegistriesOptions, 'membership'> {
   readonly selector: SourceSelector
-  /** Whether the registry is down for this node and for a peer. Never rejects. */
-  readonly confirmOutage?: (image: HeldImage) => Promise<boolean>
+  /** Without them, no outage is confirmed. */
+  readonly witnesses?: Pick<OutageWitnesses, 'check' | 'confirm'>
 }
 
 export function createBootLookup(options: BootLookupOptions) {
@@ -42,17 +42,23 @@ export function createBootLookup(options: BootLookupOptions) {
     return (await reference.leftToUpstream()) ?? reference.resolve()
   }
 
+  /** Whether the registry fails for this node and its peers. A failing proxy counts too, unless a peer still reaches the registry. */
   async function isOutage(registry: string, { target }: LookupQuery): Promise<boolean> {
+    const { witnesses } = options
     const [repository] = originalsOf(registry, target.repository)
-    if (target.kind !== 'tag' || repository === undefined) return false
+    if (target.kind !== 'tag' || repository === undefined || witnesses === undefined) return false
     const [digest] = builds.held({ registry, repository, tag: target.tag })
-    const image = digest && { registry, repository, reference: target.tag, digest }
-    return image !== undefined && (await options.confirmOutage?.(image)) === true
+    if (digest === undefined) return false
+    const image = { registry, repository, reference: target.tag, digest }
+    const own = witnesses.check(image)
+    if ((await within(headStartMs, own).catch(() => undefined)) === 'up') return false
+    const all = await witnesses.confirm(image, decisionMs - 2 * headStartMs)
+    return all === 'down' || (all === 'unclear' && (await own) === 'unclear')
   }
 
   /**
    * The new node may reach a registry that this node cannot, and its pods may have credentials for one that refuses Starling. So the
-   * cluster's build replaces an unchecked tag only in an outage that a peer confirms, and only such an outage justifies a long wait.
+   * cluster's build replaces an unchecked tag only in an outage that the peers see too, and only such an outage justifies a long wait.
    */
   async function resolveInTime(registry: string, query: LookupQuery): Promise<Resolved | Miss> {
     const resolving = resolve(registry, query)

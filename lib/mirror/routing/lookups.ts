@@ -31,7 +31,7 @@ export interface LookupOptions
   extends RegistryNamesOptions,
     ReferencesOptions,
     UnfinishedOptions,
-    Pick<BootLookupOptions, 'confirmOutage'> {
+    Pick<BootLookupOptions, 'witnesses'> {
   readonly membership: MembershipService
   readonly tags: TagServices
   readonly readAhead?: ReadAhead

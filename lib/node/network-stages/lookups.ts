@@ -46,7 +46,7 @@ export async function createLookupServices(
       mirrors: () => settings.current().mirrors,
       tagRules,
       access: imageAccess.requests,
-      confirmOutage: (image) => imageAccess.images.confirmOutage(image),
+      witnesses: imageAccess.images.witnesses,
       tags,
       tagSource,
       filter,

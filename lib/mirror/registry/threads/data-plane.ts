@@ -203,6 +203,7 @@ export class DataPlane {
   async stop(graceMs: number): Promise<void> {
     this.retire()
     this.#isStopping = true
+    if (this.#boot !== undefined) await this.#bootTurns.run(async () => {})
     const servers = [this.#server, ...(this.#boot ? [this.#boot.listener.server] : [])]
     if (!(await settles(Promise.all(servers.map((server) => server.retire())), graceMs))) {
       this.#handler.abortRequests()
