@@ -158,7 +158,10 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     'The pods mount neither the key of the CA nor those of the clients': ['packaging/chart-boot'],
   },
   'boot-keys': {
-    'The registry authorizes each pull of a private image': ['mirror/access/http-main-rules'],
+    'The registry authorizes each pull of a private image': [
+      'integration/boot-entry',
+      'mirror/access/http-main-rules',
+    ],
     'A public-only key reads no private content': [
       'mirror/access/http-main-rules',
       'mirror/access/http-further-rules',

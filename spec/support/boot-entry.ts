@@ -6,7 +6,7 @@ import { mkdir, rename, writeFile } from 'node:fs/promises'
 import type { IncomingMessage } from 'node:http'
 import { get, type RequestOptions } from 'node:https'
 import { join } from 'node:path'
-import { bootFileNames, bootPaths } from '../../lib/base/core/boot-entry.ts'
+import { bootFileNames, bootPath } from '../../lib/base/core/boot-entry.ts'
 import type { Endpoint } from '../../lib/base/core/peer.ts'
 import { type BootData, type BootKey, withBootHosts, withBootKey } from '../../lib/cluster/trust/boot-keys.ts'
 import type { DataPlane } from '../../lib/mirror/registry/threads/data-plane.ts'
@@ -78,7 +78,7 @@ export async function writeBootHosts(
   await writeFile(join(dir, 'boot-ca.pem'), key.caPem)
   await writeFile(join(dir, 'boot-key.pem'), key.certPem + key.keyPem, { mode: 0o600 })
   const entry = [
-    `[host."https://${address}${bootPaths.first}"]`,
+    `[host."https://${address}${bootPath}"]`,
     'capabilities = ["pull", "resolve"]',
     'override_path = true',
     'ca = "boot-ca.pem"',

@@ -9,7 +9,7 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { readConfig } from '../../lib/base/config/config-files.ts'
-import { bootPaths } from '../../lib/base/core/boot-entry.ts'
+import { bootPath } from '../../lib/base/core/boot-entry.ts'
 import { type BootKey, withoutBootKeys } from '../../lib/cluster/trust/boot-keys.ts'
 import { probeBootAddress } from '../../lib/tools/cluster-installer/pod/probe-boot.ts'
 import { createBootKeys, writeBootFiles, writeBootHosts } from '../support/boot-entry.ts'
@@ -40,7 +40,7 @@ const tlsOf = ({ caPem, certPem, keyPem }: BootKey) => ({ ca: caPem, cert: certP
 const statusOf = (path: string, options?: RequestOptions) =>
   holder.statusOf(`https://${address}${path}`, { ...tlsOf(keys.full), ...options })
 const layerPath = ({ repository, layer }: PushedImage) =>
-  `${bootPaths.first}/${repository}/blobs/${layer}?ns=${registry.host}`
+  `${bootPath}/${repository}/blobs/${layer}?ns=${registry.host}`
 const bootProblems = () => serving.problems().filter((code) => code.startsWith('BOOT_'))
 const untilOpen = () => becomes(() => statusOf('/'), 404)
 
@@ -114,7 +114,7 @@ describe('a serving node', () => {
 
   it('serves no list, chunk map or other path, and ignores the marks of a peer', async () => {
     const image = await seedPublic()
-    const [root, ns] = [bootPaths.first, `ns=${registry.host}`]
+    const [root, ns] = [bootPath, `ns=${registry.host}`]
     const paths = [
       `${root}/`,
       `${root}/_catalog?${ns}`,

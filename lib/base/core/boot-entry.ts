@@ -25,20 +25,18 @@ export const bootCommonNames: Readonly<Record<BootKeyKind, string>> = {
   public: 'starling-boot-public',
 }
 
-const bootRoot = '/starling-boot'
-
-/** The aliases of `/v2` for the entry before the registry, and for the one after it. Containerd needs `override_path` for both. */
-export const bootPaths = { first: `${bootRoot}/v2`, second: `${bootRoot}/after/v2` } as const
+/** The entry's alias of `/v2`, for which containerd needs `override_path`. It identifies the entry in formats that cannot set a header. */
+export const bootPath = '/starling-boot/v2'
 
 /** @param address `host:port`, with an IPv6 address in brackets */
-export function bootUrl(address: string, entry: keyof typeof bootPaths): string {
-  return `https://${address}${bootPaths[entry]}`
+export function bootUrl(address: string): string {
+  return `https://${address}${bootPath}`
 }
 
 /** Whether a host of hosts.toml or an endpoint of registries.yaml is a boot entry. The scheme is optional, as it is for containerd. */
 export function isBootUrl(url: string): boolean {
   const path = URL.parse(url.includes('://') ? url : `https://${url}`)?.pathname.replace(/\/+$/, '')
-  return path === bootPaths.first || path === bootPaths.second
+  return path === bootPath
 }
 
 /** The addresses on which a node serves new nodes. Empty if the boot entry is off. */

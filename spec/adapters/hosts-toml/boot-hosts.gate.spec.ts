@@ -29,7 +29,7 @@ after(() => lab[Symbol.asyncDispose]())
 
 const standardDir = '/etc/containerd/certs.d'
 const dockerDir = '/etc/docker/certs.d'
-const url = bootUrl('127.0.0.1:30505', 'first')
+const url = bootUrl('127.0.0.1:30505')
 const cache = '[host."https://cache.test"]\n'
 
 async function nodeWith(t: TestContext, certsDir: string, mirrors = '{"*": {}}', settings = '') {

@@ -60,7 +60,7 @@ it('a damaged or expired CA is replaced, with all its keys', async () => {
 })
 
 it('only the path identifies a boot entry', () => {
-  const entries = [bootUrl('[::1]:30005', 'first'), bootUrl('lb:443', 'second'), 'lb:443/starling-boot/v2/']
+  const entries = [bootUrl('[::1]:30005'), bootUrl('lb:443'), 'lb:443/starling-boot/v2/']
   const others = [
     'https://starling-boot/v2',
     'https://cache/v2/starling-boot/v2',

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { bootPaths } from '../../../lib/base/core/boot-entry.ts'
+import { bootPath } from '../../../lib/base/core/boot-entry.ts'
 import { secondEntryPath } from '../../../lib/base/core/mirror-header.ts'
 import { installed, installedSettings } from '../../support/installed.ts'
 import {
@@ -32,7 +32,7 @@ const pull: readonly Request[] = [...resolutions, ...downloads]
 const all: readonly Request[] = [...pull, 'HEAD layer']
 
 const containerd = { root: '/v2', registry, repository, key: 'member' as ClientKey }
-const newNode = { ...containerd, root: bootPaths.first, key: 'full' as ClientKey }
+const newNode = { ...containerd, root: bootPath, key: 'full' as ClientKey }
 const publicKey = { ...newNode, key: 'public' as ClientKey }
 const clients = {
   containerd,

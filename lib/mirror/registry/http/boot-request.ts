@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { type BootKeyKind, bootPaths } from '../../../base/core/boot-entry.ts'
+import { type BootKeyKind, bootPath } from '../../../base/core/boot-entry.ts'
 import type { OciFailure } from './oci-error.ts'
 import { parseRequest } from './request.ts'
 import { snapshotterRequestOf } from './snapshotter.ts'
@@ -25,11 +25,10 @@ export function parseBootRequest(
   boot: BootKeyKind,
 ): ReturnType<typeof parseRequest> {
   const [path = '', query] = url.split('?', 2)
-  if (!path.startsWith(`${bootPaths.first}/`))
-    return unsupported(`the boot entry has the path ${bootPaths.first}`)
+  if (!path.startsWith(`${bootPath}/`)) return unsupported(`the boot entry has the path ${bootPath}`)
   const ns = new URLSearchParams([...new URLSearchParams(query)].filter(([key]) => key === 'ns'))
   // A public-only key has the rights of a client without a certificate.
-  const parsed = parseRequest(method, `/v2${path.slice(bootPaths.first.length)}?${ns}`, {}, boot === 'public')
+  const parsed = parseRequest(method, `/v2${path.slice(bootPath.length)}?${ns}`, {}, boot === 'public')
   if ('failure' in parsed) return parsed
   const { route, registry } = parsed.value
   if (route.kind !== 'manifest' && route.kind !== 'blob')

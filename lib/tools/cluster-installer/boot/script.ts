@@ -5,7 +5,7 @@
 import { bootKeyName } from '../../../adapters/hosts-toml/boot-hosts.ts'
 import { isK3sCertsDir } from '../../../adapters/hosts-toml/k3s-rules.ts'
 import { shellWord } from '../../../base/core/advice.ts'
-import { bootPaths, bootUrl } from '../../../base/core/boot-entry.ts'
+import { bootPath, bootUrl } from '../../../base/core/boot-entry.ts'
 import type { BootKey } from '../../../cluster/trust/boot-keys.ts'
 import { keepLayersFunction } from './keep-layers.ts'
 
@@ -30,7 +30,7 @@ const pemOf = ({ certPem, keyPem, caPem }: BootKey) =>
 /** Without `server`, the containerd of K3s and RKE2 would never fall back to the registry. */
 const hostsToml = (address: string) => `server = ""
 
-[host."${bootUrl(address, 'first')}"]
+[host."${bootUrl(address)}"]
 capabilities = ["pull", "resolve"]
 override_path = true
 dial_timeout = "1s"
@@ -39,7 +39,7 @@ client = "${bootKeyName}"`
 
 const registriesYaml = (address: string, keyFile: string) => `mirrors:
   "*":
-    endpoint: ["${bootUrl(address, 'first')}"]
+    endpoint: ["${bootUrl(address)}"]
 configs:
   "${address}": ${addressMark}
     tls: {ca_file: ${keyFile}, cert_file: ${keyFile}, key_file: ${keyFile}}`
@@ -52,10 +52,10 @@ put_key() {
 ${pemOf(key)}
 END
 }
-has_entry() { grep -qs ${bootPaths.first} "$1"; }
+has_entry() { grep -qs ${bootPath} "$1"; }
 update() {
   put_key "$1" && cp -p "$1/$2" "$1/$2.new" &&
-    sed -e 's|https://[^/"]*${bootPaths.first}|${bootUrl(address, 'first')}|' \
+    sed -e 's|https://[^/"]*${bootPath}|${bootUrl(address)}|' \
       -e 's|"[^"]*": ${addressMark}$|"${address}": ${addressMark}|' "$1/$2" >"$1/$2.new" || return
   if [ "$(cat "$1/$2.new")" = "$(cat "$1/$2")" ]; then rm "$1/$2.new"; else mv -f "$1/$2.new" "$1/$2"; fi
 }`

@@ -17,7 +17,7 @@ export function talosPatch(address: string, key: BootKey, keepsLayers: boolean):
     {
       kind: 'RegistryMirrorConfig',
       name: '*',
-      endpoints: [{ url: bootUrl(address, 'first'), overridePath: true }],
+      endpoints: [{ url: bootUrl(address), overridePath: true }],
     },
     {
       kind: 'RegistryTLSConfig',

@@ -5,7 +5,7 @@ import { get } from 'node:https'
 import { join } from 'node:path'
 import { registriesBesideBootEntry } from '../../../adapters/hosts-toml/boot-files.ts'
 import { dockerPaths } from '../../../adapters/hosts-toml/docker-daemon.ts'
-import { bootFileNames, bootPaths } from '../../../base/core/boot-entry.ts'
+import { bootFileNames, bootPath } from '../../../base/core/boot-entry.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { Endpoint } from '../../../base/core/peer.ts'
@@ -48,7 +48,7 @@ function request({ address, key }: BootProbe): Promise<Outcome> {
   const signal = AbortSignal.timeout(timeoutMs)
   const tls = { ca: key.caPem, cert: key.certPem, key: key.keyPem }
   return new Promise((resolve) =>
-    get({ ...address, ...tls, path: `${bootPaths.first}/`, agent: false, signal }, (response) => {
+    get({ ...address, ...tls, path: `${bootPath}/`, agent: false, signal }, (response) => {
       resolve(
         response.headers['starling-reason-code'] === 'denied'
           ? { outcome: 'failed', reason: 'the serving node refuses the key' }

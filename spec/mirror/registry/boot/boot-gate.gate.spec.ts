@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { buffer } from 'node:stream/consumers'
 import { it } from 'node:test'
-import { bootPaths } from '../../../../lib/base/core/boot-entry.ts'
+import { bootPath } from '../../../../lib/base/core/boot-entry.ts'
 import type { FlowConfig } from '../../../../lib/base/core/config.ts'
 import { defaultRegistryLimits } from '../../../../lib/mirror/registry/limits.ts'
 import { askBootEntry, createBootKeys, openBootEntry } from '../../../support/boot-entry.ts'
@@ -26,7 +26,7 @@ async function startServing(upload: Partial<FlowConfig> = {}) {
   return {
     ...node,
     pathOf,
-    boot: (bytes: Buffer) => askBootEntry(endpoint, keys.full, pathOf(bytes).replace('/v2', bootPaths.first)),
+    boot: (bytes: Buffer) => askBootEntry(endpoint, keys.full, pathOf(bytes).replace('/v2', bootPath)),
   }
 }
 
