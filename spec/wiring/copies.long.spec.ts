@@ -1,12 +1,14 @@
 // The copies that let an image start without its registry.
 
+import assert from 'node:assert/strict'
 import fs from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
-import { mock } from 'node:test'
+import { finished } from 'node:stream/promises'
+import { it, mock } from 'node:test'
 import { keptNamespace } from '../../lib/base/core/kept-image.ts'
-import { eventually } from '../support/eventually.ts'
+import { eventually, repeatUntil } from '../support/eventually.ts'
 import { createCluster } from './harness/cluster.ts'
-import { reloadsOn } from './harness/features.ts'
+import { becomes, reloadsOn } from './harness/features.ts'
 import { waits } from './harness/node.ts'
 import type { PushedImage } from './harness/registry.ts'
 
@@ -14,6 +16,8 @@ import type { PushedImage } from './harness/registry.ts'
 const { statfs } = fs
 mock.method(fs, 'statfs', async (path: string) => ({ ...(await statfs(path)), blocks: 1e7, bavail: 3e6 }))
 syncBuiltinESMExports()
+
+const { PullPriority } = await import('../../lib/images/copies/pull-priority.ts')
 
 const cluster = await createCluster()
 // A role in a flight would delay the copies.
@@ -48,6 +52,22 @@ reloads('keepUsed.enabled', "keeps copies of a pod's image", {
     [false, []],
   ],
   observe: keepers,
+})
+
+it('a copy waits while its nodes serve pulls', async (t) => {
+  t.after(() => cluster.reload({}))
+  const pauses = t.mock.method(PullPriority.prototype, 'pausesCopies').mock
+  const pulled = await cluster.seed(a)
+  const pullLayer = async () => finished((await b.request(b.layerUrl(pulled))).resume())
+  await runNewImage()
+  await pullLayer()
+  await cluster.reload(keeping)
+  await repeatUntil(async () => {
+    await pullLayer()
+    assert.ok(!b.holds(image, keptNamespace))
+    return pauses.calls.filter(({ result }) => result).length >= 3
+  }, waits)
+  await becomes(keepers, ['a', 'b'])
 })
 
 reloads('keepUsed.crossZones', 'lets a copy go to another zone', {

@@ -142,6 +142,17 @@ reloads('public.imports', 'lets any pod pull an import', {
   },
 })
 
+it('a reload of private announces the grants of earlier imports', async (t) => {
+  t.after(() => cluster.reload({}))
+  const { image, file } = await privateArchive()
+  await a.run('import', file)
+  await cluster.announced(a, image)
+  // A response of the registry would make the holder announce the grant too.
+  using _ = cluster.outage()
+  await cluster.reload({ private: 'credentials', 'public.imports': true })
+  await becomes(() => b.pull(image), 'peers')
+})
+
 /** Moves an archive into a directory of node a, and waits until the node has imported it. */
 async function importThrough(dir: string, name: string, image: TestImage): Promise<void> {
   await mkdir(dir, { recursive: true })

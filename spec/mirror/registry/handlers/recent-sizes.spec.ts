@@ -4,6 +4,7 @@ import { after, before, test } from 'node:test'
 import type { CredentialSet } from '../../../../lib/base/core/credentials.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { createRecentSizes } from '../../../../lib/mirror/registry/handlers/recent-sizes.ts'
+import { eventually } from '../../../support/eventually.ts'
 import { makeTestCluster } from '../../../support/test-trust.ts'
 import {
   blobPath,
@@ -72,4 +73,18 @@ test('evicts a cached size when the blob turns out to be missing', async () => {
   holder.control.local.blobs.delete(digest)
   assert.equal((await ask(asking, digest, 'GET')).status, 404)
   assert.equal((await ask(asking, digest, 'HEAD')).status, 404)
+})
+
+test("trusts a peer's size only after the digest of the complete blob has matched", async () => {
+  asking.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
+  async function statusWithoutHolder(headers: { range?: string }): Promise<number> {
+    const digest = holder.control.local.put(randomBytes(10_000))
+    const { status } = await fetchFrom(asking.endpoint, node('asking'), blobPath(digest), { headers })
+    assert.equal(status, headers.range === undefined ? 200 : 206)
+    await eventually(() => asking.control.requests.some(({ content }) => content?.target === digest))
+    holder.control.local.blobs.delete(digest)
+    return (await ask(asking, digest, 'HEAD')).status
+  }
+  assert.equal(await statusWithoutHolder({}), 200)
+  assert.equal(await statusWithoutHolder({ range: 'bytes=100-199' }), 404)
 })
