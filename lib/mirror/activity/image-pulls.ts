@@ -8,7 +8,7 @@ import { isMiss } from '../../base/core/lookup.ts'
 import type { ParsedManifest } from '../../base/core/manifest.ts'
 import { isTag, type OfferFilter } from '../../base/core/reference.ts'
 import { type ImagePull, maxPullLayers, type PulledLayer } from './pull-codec.ts'
-import { imageName, type Part, type Pull, type TrackedRequest } from './pull-record.ts'
+import { imageName, type PullPart, type PullRecord, type TrackedRequest } from './pull-record.ts'
 
 /** Containerd reports no cancellation, so an incomplete pull ends after this long without a download. */
 const quietMs = 15_000
@@ -19,12 +19,12 @@ const maxPeersPerLayer = 4
 const maxPartsPerRepository = 640
 
 /** A part that containerd itself has requested. */
-type RequestedPart = Part & { readonly request: TrackedRequest }
+type ContainerdPart = PullPart & { readonly request: TrackedRequest }
 
-const isRequested = (part: Part): part is RequestedPart => part.request !== undefined
-const startOf = ({ request }: RequestedPart) => request.report.startedAtMs
+const isRequested = (part: PullPart): part is ContainerdPart => part.request !== undefined
+const startOf = ({ request }: ContainerdPart) => request.report.startedAtMs
 /** The report of the mirror's response, unless containerd has fallen back to the registry. */
-const servedReport = (part: RequestedPart | undefined) =>
+const servedReport = (part: ContainerdPart | undefined) =>
   part === undefined || isMiss(part.request.report) ? undefined : part.request.report
 
 export interface PullStore {
@@ -45,12 +45,12 @@ interface Layer {
  * Peers receive the list, so it omits each repository in which an excluded image was requested.
  */
 export async function listPulls(
-  records: readonly Pull[],
+  records: readonly PullRecord[],
   filter: Pick<OfferFilter, 'excludes'>,
   store: PullStore,
   nowMs: number,
 ): Promise<ImagePull[]> {
-  const isExcluded = ({ registry = '', repository, parts }: Pull) =>
+  const isExcluded = ({ registry = '', repository, parts }: PullRecord) =>
     parts.keys().some((target) => filter.excludes(registry, repository, isTag(target) ? target : undefined))
   const excluded = new Set(records.filter(isExcluded).map(({ repository }) => repository))
   const shared = records.filter(({ repository }) => !excluded.has(repository))
@@ -69,7 +69,7 @@ export async function listPulls(
 
 async function pullsIn(
   repository: string,
-  requests: readonly RequestedPart[],
+  requests: readonly ContainerdPart[],
   store: PullStore,
   nowMs: number,
 ): Promise<ImagePull[]> {
@@ -118,11 +118,11 @@ async function pullsIn(
 
 /** Finds the requested manifests of which a blob was requested, each with the request for its index or itself. */
 async function imagesIn(
-  requests: readonly RequestedPart[],
-  blobs: ReadonlyMap<string, RequestedPart>,
+  requests: readonly ContainerdPart[],
+  blobs: ReadonlyMap<string, ContainerdPart>,
   store: PullStore,
 ) {
-  const documents: { readonly request: RequestedPart; readonly manifest: ParsedManifest }[] = []
+  const documents: { readonly request: ContainerdPart; readonly manifest: ParsedManifest }[] = []
   for (const request of requests) {
     const { kind, target } = request
     const manifest = kind === 'manifests' && isDigest(target) ? await store.manifest(target) : undefined
@@ -145,14 +145,14 @@ async function imagesIn(
  * Removes and returns the tag that led to a manifest. Starling does not see the registry's response to a tag, so an
  * unknown tag counts only if it is the sole candidate.
  */
-function takeTag(root: RequestedPart, tags: RequestedPart[], store: PullStore): string | undefined {
+function takeTag(root: ContainerdPart, tags: ContainerdPart[], store: PullStore): string | undefined {
   if (root.isName) return undefined
   const unknown = tags.filter((one) => servedReport(one) === undefined)
   const earlier = unknown.filter((one) => startOf(one) <= startOf(root))
   // The manifest follows its tag immediately, unless it waits for a download slot or the tag is resolved again.
   const recent = earlier.filter((one) => startOf(one) > startOf(root) - quietMs)
   const [sole, other] = [recent, earlier, unknown].find(({ length }) => length > 0) ?? []
-  const resolve = ({ request, repository, target }: RequestedPart) =>
+  const resolve = ({ request, repository, target }: ContainerdPart) =>
     store.resolve({ registry: request.report.registry ?? '', repository, tag: target })
   const tag = tags.findLast((one) => resolve(one) === root.target) ?? (other === undefined ? sole : undefined)
   if (tag !== undefined) tags.splice(tags.indexOf(tag), 1)
@@ -161,7 +161,7 @@ function takeTag(root: RequestedPart, tags: RequestedPart[], store: PullStore): 
 
 async function layerProgress(
   { digest, sizeBytes = 0 }: Layer,
-  latest: RequestedPart | undefined,
+  latest: ContainerdPart | undefined,
   sinceMs: number,
   store: PullStore,
 ): Promise<PulledLayer> {

@@ -4,7 +4,7 @@ import { someOf } from '../../base/core/some-of.ts'
 import { formatSize } from '../../base/core/units.ts'
 import type { NewEvent } from './event-log.ts'
 import type { PullListener } from './pull-log.ts'
-import { imageName, type Pull } from './pull-record.ts'
+import { imageName, type PullRecord } from './pull-record.ts'
 
 /**
  * Summarizes the requests of a pull in up to three events: its first fallback to the registry, its first fallback because of a
@@ -36,7 +36,7 @@ export function pullEvents(emit: (event: NewEvent) => void): PullListener {
   }
 }
 
-function missedEvent(pull: Pull, action: string, { reason, reasonCode }: RequestReport): NewEvent {
+function missedEvent(pull: PullRecord, action: string, { reason, reasonCode }: RequestReport): NewEvent {
   const subject = imageName(pull, pull.tag)
   const text = `${subject}: ${action}${isRoutineMiss(reasonCode) ? '' : `; ${reason}`}`
   return { kind: 'pull', code: 'missed', subject, reasonCode, text }

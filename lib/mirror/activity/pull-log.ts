@@ -4,7 +4,14 @@ import type { ContentRequest, RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { isTag, parseStoredName } from '../../base/core/reference.ts'
 import { addedBy, imageKey, StoreView } from '../../base/core/store-view.ts'
-import { imageName, isStored, type Part, type Pull, PullSummary, type TrackedRequest } from './pull-record.ts'
+import {
+  imageName,
+  isStored,
+  type PullPart,
+  type PullRecord,
+  PullSummary,
+  type TrackedRequest,
+} from './pull-record.ts'
 
 /** A pull has paused or ended after this long without a request. */
 const quietMs = 5000
@@ -17,9 +24,9 @@ export interface PullListener {
   /** Any report of any request. @param newBytes the bytes that were sent since its previous report */
   requested?(request: TrackedRequest, newBytes: number): void
   /** A part of the pull falls back to the registry. */
-  missed?(pull: Pull, summary: PullSummary, report: RequestReport): void
+  missed?(pull: PullRecord, summary: PullSummary, report: RequestReport): void
   /** The pull has stopped sending requests. */
-  paused?(pull: Pull, summary: PullSummary): void
+  paused?(pull: PullRecord, summary: PullSummary): void
   /** @param newBlobs the blobs that the store lacked before */
   stored?(change: StoreChange, newBlobs: readonly StoreBlob[]): void
 }
@@ -33,7 +40,7 @@ export class PullLog {
   /** The running requests, by thread and `RequestReport.running`. */
   readonly #threads = new Map<string, Map<string | undefined, TrackedRequest>>()
   /** Oldest first. */
-  #pulls: Pull[] = []
+  #pulls: PullRecord[] = []
   #inImages: ReadonlySet<Digest> | undefined
   #lastId = 0
 
@@ -45,17 +52,17 @@ export class PullLog {
     this.#listeners.push(listener)
   }
 
-  pulls(): readonly Pull[] {
+  pulls(): readonly PullRecord[] {
     return this.#pulls
   }
 
   /** The parts with this tag or digest, in any repository. */
-  partsOf(target: string): Part[] {
+  partsOf(target: string): PullPart[] {
     return this.#pulls.flatMap(({ parts }) => parts.get(target) ?? [])
   }
 
   /** Whether content that reaches the store now can belong to the pull. */
-  isRecent({ lastMs }: Pull): boolean {
+  isRecent({ lastMs }: PullRecord): boolean {
     return this.#clock.monotonicMs() - lastMs < maxPullMs
   }
 
@@ -151,7 +158,7 @@ export class PullLog {
     return request
   }
 
-  #update(part: Part, request: TrackedRequest): void {
+  #update(part: PullPart, request: TrackedRequest): void {
     const { report } = request
     if (!isFromContainerd(report) || report.lazy || (part.kind === 'blobs' && report.method !== 'GET')) return
     // Threads report in batches, so a request can arrive after the one that resumed it.
@@ -169,7 +176,7 @@ export class PullLog {
     return { id: ++this.#lastId, report, isRunning: true, pull, part, outcome: {} }
   }
 
-  #pullOf(report: RequestReport, { repository, kind, target }: ContentRequest): Pull {
+  #pullOf(report: RequestReport, { repository, kind, target }: ContentRequest): PullRecord {
     const { registry } = report
     const tag = isTag(target) ? target : undefined
     const latest = this.#pulls.findLast((one) => one.repository === repository && one.registry === registry)
@@ -181,12 +188,12 @@ export class PullLog {
       // Slow downloads from the registry delay a pull's other requests for any time.
       if (tag === undefined && (kind === 'blobs' || report.method === 'GET')) return latest
     }
-    const pull: Pull = { registry, repository, tag, lastMs: 0, parts: new Map(), summary: undefined }
+    const pull: PullRecord = { registry, repository, tag, lastMs: 0, parts: new Map(), summary: undefined }
     this.#pulls.push(pull)
     return pull
   }
 
-  #partOf(pull: Pull, content: ContentRequest): Part {
+  #partOf(pull: PullRecord, content: ContentRequest): PullPart {
     const { repository, kind, target } = content
     const known = pull.parts.get(target)
     if (known?.kind === kind) return known
@@ -206,7 +213,7 @@ export class PullLog {
   }
 
   /** Forgets complete pulls first, so that a flood of requests does not evict a slow download. */
-  #limit(current: Pull): void {
+  #limit(current: PullRecord): void {
     if (current.parts.size > pullLogLimits.partsPerPull) {
       const parts = [...current.parts.values()]
       const oldest = parts.slice(0, -1).find(({ kind }) => kind === 'blobs') ?? parts[0]
@@ -215,7 +222,7 @@ export class PullLog {
     let partCount = this.#pulls.reduce((sum, { parts }) => sum + parts.size, 0)
     while (this.#pulls.length > pullLogLimits.pulls || partCount > pullLogLimits.parts) {
       const others = this.#pulls.filter((pull) => pull !== current)
-      const evicted = others.find((pull) => !isUnfinished(pull)) ?? (others[0] as Pull)
+      const evicted = others.find((pull) => !isUnfinished(pull)) ?? (others[0] as PullRecord)
       this.#pause(evicted)
       this.#pulls.splice(this.#pulls.indexOf(evicted), 1)
       partCount -= evicted.parts.size
@@ -224,7 +231,7 @@ export class PullLog {
     }
   }
 
-  #pause(pull: Pull): void {
+  #pause(pull: PullRecord): void {
     const { summary } = pull
     pull.summary = undefined
     if (summary !== undefined) for (const one of this.#listeners) one.paused?.(pull, summary)
@@ -235,6 +242,6 @@ export class PullLog {
 const isFromContainerd = ({ registry, id }: RequestReport) => registry !== undefined && id === undefined
 
 /** A download from the registry causes no further request, so it may still be running. */
-const isUnfinished = (pull: Pull) =>
+const isUnfinished = (pull: PullRecord) =>
   !isStored(pull) &&
   pull.parts.values().some(({ kind, request }) => kind === 'blobs' && request !== undefined)

@@ -13,14 +13,14 @@ export interface TrackedRequest {
   report: RequestReport
   isRunning: boolean
   /** Both are undefined for a request of another node, and for one without content. */
-  readonly pull: Pull | undefined
-  readonly part: Part | undefined
+  readonly pull: PullRecord | undefined
+  readonly part: PullPart | undefined
   /** The outcome of the pull, as it was after this request. */
   outcome: Pick<TransferView, 'image' | 'registryProblem'>
 }
 
 /** A tag, manifest or blob. It belongs to the last pull that has requested it, so a retry takes over the earlier attempt's parts. */
-export interface Part extends ContentRequest {
+export interface PullPart extends ContentRequest {
   /** Containerd's latest request. Those of Starling's commands and of lazy snapshotters do not count, nor does a blob's HEAD. */
   request?: TrackedRequest
   /** The last sign of that request's activity, by the wall clock. */
@@ -32,11 +32,11 @@ export interface Part extends ContentRequest {
   /** The blob's size, and the last request before it reached the store. */
   arrival?: { readonly sizeBytes: number; readonly afterId: number }
   /** Containerd downloads a blob once for all repositories, so the parts with one digest share this object. */
-  readonly download: Download
+  readonly download: UncountedTraffic
 }
 
 /** The traffic of one digest that cannot be counted yet. */
-export interface Download {
+export interface UncountedTraffic {
   /** The bytes that the mirror has sent since the blob last reached the store. */
   servedBytes: number
   /** The source of the other bytes, if the mirror has declined or redirected a request. */
@@ -77,7 +77,7 @@ export class PullSummary {
 }
 
 /** A local client's pull. A request names only its repository, so it belongs to the latest pull of that repository. */
-export interface Pull {
+export interface PullRecord {
   readonly registry: string | undefined
   readonly repository: string
   /** Undefined for a pull by digest. */
@@ -85,17 +85,17 @@ export interface Pull {
   /** The monotonic time of its last report. */
   lastMs: number
   /** By tag or digest. */
-  readonly parts: Map<string, Part>
+  readonly parts: Map<string, PullPart>
   /** Undefined while the pull sends no requests. */
   summary: PullSummary | undefined
 }
 
 /** Whether an image was stored after the pull had requested its name or manifest. */
-export const isStored = ({ parts }: Pull): boolean => parts.values().some((part) => part.isStored)
+export const isStored = ({ parts }: PullRecord): boolean => parts.values().some((part) => part.isStored)
 
 /** Spells a tag or digest as containerd names its image. */
 export function imageName(
-  { registry, repository }: Pick<Pull, 'registry' | 'repository'>,
+  { registry, repository }: Pick<PullRecord, 'registry' | 'repository'>,
   target?: string,
 ): string {
   const name = registry ? `${registry}/${repository}` : repository

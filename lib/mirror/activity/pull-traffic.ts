@@ -3,7 +3,7 @@ import { isDigest } from '../../base/core/digest.ts'
 import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import { addedBy } from '../../base/core/store-view.ts'
 import type { PullListener, PullLog } from './pull-log.ts'
-import type { Download, Part, TrackedRequest } from './pull-record.ts'
+import type { PullPart, TrackedRequest, UncountedTraffic } from './pull-record.ts'
 import { isTestRequest, type TrafficKind, trafficKindsOf } from './traffic.ts'
 
 export interface PullTrafficOptions {
@@ -25,7 +25,7 @@ export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions
     kind: TrafficKind,
     bytes: number,
     registry: string | undefined,
-    part: Part | undefined,
+    part: PullPart | undefined,
     sizeBytes?: number,
   ) {
     const held = part?.download.held
@@ -40,14 +40,14 @@ export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions
     part.download.held = { kind, bytes: sum, maxBytes: Math.max(held?.maxBytes ?? 0, sizeBytes ?? sum) }
   }
 
-  function noteResponse(download: Download, report: RequestReport): void {
+  function noteResponse(download: UncountedTraffic, report: RequestReport): void {
     if (isMiss(report)) download.rest = 'registry'
     else if (report.source === 'redirect') download.rest = 'peers'
     else if (report.status === 200 && report.bytes === report.sizeBytes) restart(download)
     else download.servedBytes += report.bytes
   }
 
-  function blobStored(registry: string | undefined, part: Part, sizeBytes: number): void {
+  function blobStored(registry: string | undefined, part: PullPart, sizeBytes: number): void {
     const { servedBytes, rest, held } = part.download
     restart(part.download)
     const bytes = sizeBytes - servedBytes
@@ -84,7 +84,7 @@ export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions
 }
 
 /** The blob is complete, so a later request begins another download. */
-function restart(download: Download): void {
+function restart(download: UncountedTraffic): void {
   download.servedBytes = 0
   download.rest = undefined
 }

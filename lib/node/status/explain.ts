@@ -10,7 +10,7 @@ import { formatReference, type Reference, tryParseReference } from '../../base/c
 import { someOf } from '../../base/core/some-of.ts'
 import type { SpreadsView } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
-import type { Pull, TrackedRequest } from '../../mirror/activity/pull-record.ts'
+import type { PullRecord, TrackedRequest } from '../../mirror/activity/pull-record.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import { enforcesRules } from '../../mirror/routing/other-registries.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -287,7 +287,7 @@ function lastOf(
 ): ExplainView['last'] {
   const wanted = new Set([...content.map((part) => part.digest), ...(digest === null ? [] : [digest])])
   const originals = reference && settings.current().tagRules?.(reference.registry).originals
-  const isOfImage = ({ registry, repository }: Pull): boolean =>
+  const isOfImage = ({ registry, repository }: PullRecord): boolean =>
     reference !== undefined &&
     registry === reference.registry &&
     (repository === reference.repository || originals?.(repository, [reference.repository]).length === 1)

@@ -4,7 +4,7 @@ import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
 import type { OfferFilter } from '../../base/core/reference.ts'
 import { listPulls, type PullStore } from '../../mirror/activity/image-pulls.ts'
 import type { ImagePull } from '../../mirror/activity/pull-codec.ts'
-import type { Pull } from '../../mirror/activity/pull-record.ts'
+import type { PullRecord } from '../../mirror/activity/pull-record.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 
 /** A store keeps its readers until it stops, and closes them then. */
@@ -12,7 +12,7 @@ const readers = new WeakMap<ContentStore, BlobReader>()
 
 /** Lists this node's running pulls, with their progress in its store. Never rejects. */
 export async function localPulls(
-  records: readonly Pull[],
+  records: readonly PullRecord[],
   filter: OfferFilter,
   { store, catalog }: PeerNetwork,
   nowMs: number,

@@ -3,61 +3,15 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { StoreBlob } from '../../../lib/base/core/content-store.ts'
-import type { RequestReport } from '../../../lib/base/core/lookup.ts'
 import type { NewEvent } from '../../../lib/mirror/activity/event-log.ts'
 import { pullEvents } from '../../../lib/mirror/activity/pull-events.ts'
-import { PullLog, pullLogLimits } from '../../../lib/mirror/activity/pull-log.ts'
-import { pullTraffic } from '../../../lib/mirror/activity/pull-traffic.ts'
-import { noTraffic, type TrafficKind } from '../../../lib/mirror/activity/traffic.ts'
+import { PullLog } from '../../../lib/mirror/activity/pull-log.ts'
 import { persistTraffic } from '../../../lib/mirror/activity/traffic-file.ts'
 import { TrafficHistory } from '../../../lib/mirror/activity/traffic-history.ts'
-import { Transfers } from '../../../lib/mirror/activity/transfers.ts'
 import { WarningEvents } from '../../../lib/mirror/activity/warning-events.ts'
 import { recordingLog } from '../../node/ops/recording-log.ts'
-import { fakeDigest } from '../../support/fake-cluster.ts'
-import { parsedReport } from '../../support/request-report.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
-
-const digest = fakeDigest('layer')
-
-function reportOf(changes: Partial<RequestReport> = {}): RequestReport {
-  return parsedReport({
-    method: 'GET',
-    path: `/v2/team/app/blobs/${digest}?ns=registry.test`,
-    registry: 'registry.test',
-    status: 200,
-    source: 'local',
-    reason: 'from the local store',
-    reasonCode: 'local',
-    peers: [],
-    bytes: 1000,
-    startedAtMs: 1_800_000_000_000,
-    durationMs: 5,
-    incomplete: false,
-    fromPeer: false,
-    client: 'node-1',
-    ...changes,
-  })
-}
-
-/** A clock that the test sets. */
-function handClock() {
-  let nowMs = 0
-  return {
-    pass: (ms: number) => {
-      nowMs += ms
-    },
-    monotonicMs: () => nowMs,
-    wallMs: () => 1_800_000_000_000 + nowMs,
-  }
-}
-
-function observed(count: (kind: TrafficKind, bytes: number) => void = () => {}, isDown = () => false) {
-  const clock = handClock()
-  const pulls = new PullLog(clock)
-  pulls.subscribe(pullTraffic({ log: pulls, isDown, isImport: () => false, count }))
-  return { clock, pulls, transfers: new Transfers(pulls) }
-}
+import { digest, handClock, observed, reportOf } from './observed-log.ts'
 
 describe('transfers', () => {
   it('keep their id after they finish', () => {
@@ -324,145 +278,4 @@ it('a transfer keeps its target if the logged path is truncated', () => {
   const report = reportOf({ path: `/v2/${'a'.repeat(240)}/blobs/${digest}` })
   pulls.requested({ ...report, path: report.path.slice(0, 300) })
   assert.equal(transfers.recent()[0]?.target, digest)
-})
-
-describe('the log of pulls', () => {
-  const build = fakeDigest('build')
-  const image = { namespace: 'k8s.io', name: 'registry.test/team/app:1', target: build }
-  const layer: StoreBlob = { digest, sizeBytes: 1000, sources: [], children: undefined }
-  const blobs = [{ digest: build, sizeBytes: 1, children: [digest], sources: [] }]
-  const tagRequest = (tag: string, repository = 'team/app') =>
-    reportOf({ method: 'HEAD', path: `/v2/${repository}/manifests/${tag}`, bytes: 0 })
-
-  function counted({ isDown = false } = {}) {
-    const state = { isDown, ...noTraffic() }
-    const parts = observed(
-      (kind, bytes) => {
-        state[kind] += bytes
-      },
-      () => state.isDown,
-    )
-    const download = (changes: Partial<RequestReport> = {}) =>
-      parts.pulls.requested(reportOf({ source: 'peer', sizeBytes: 1000, ...changes }))
-    const storeImage = () => parts.pulls.stored({ type: 'image-put', image, blobs })
-    const storeLayer = () => parts.pulls.stored({ type: 'blob-put', blob: layer })
-    const pause = () => {
-      parts.clock.pass(10_000)
-      parts.pulls.sweep()
-    }
-    return { ...parts, state, download, storeImage, storeLayer, pause }
-  }
-
-  it('counts the layers of retried pulls in an outage once, when their image is stored', () => {
-    const { state, pulls, download, storeImage, storeLayer, pause } = counted({ isDown: true })
-    for (let attempt = 0; attempt < 3; attempt++) {
-      pulls.requested(tagRequest('1'))
-      download()
-      pause()
-    }
-    assert.equal(pulls.pulls().length, 1)
-    storeLayer()
-    state.isDown = false
-    download()
-    assert.equal(state.peers, 0)
-    storeImage()
-    assert.equal(state.peers, 1000)
-  })
-
-  it('counts no saving for a layer that has come from the registry in the end', () => {
-    const { state, download, storeImage, storeLayer } = counted({ isDown: true })
-    download()
-    download({ status: 404 })
-    storeLayer()
-    storeImage()
-    assert.deepEqual([state.peers, state.registry], [0, 1000])
-  })
-
-  it('counts immediately while the registry works, or if the report follows its image', () => {
-    const { state, download, storeImage } = counted()
-    download()
-    state.isDown = true
-    storeImage()
-    download()
-    assert.equal(state.peers, 2000)
-  })
-
-  it('counts a layer from the registry once, although two repositories have requested it', () => {
-    const { state, download, storeLayer } = counted()
-    for (const name of ['one', 'two']) download({ status: 404, path: `/v2/${name}/blobs/${digest}` })
-    storeLayer()
-    assert.equal(state.registry, 1000)
-  })
-
-  it('counts a second download of a discarded layer, even if the first was reported after it was stored', () => {
-    const { state, download, storeLayer } = counted()
-    storeLayer()
-    download()
-    download({ status: 404 })
-    storeLayer()
-    assert.deepEqual([state.peers, state.registry], [1000, 1000])
-  })
-
-  it("counts a new node's bytes as saved and uploaded, and records no pull for it", () => {
-    const { state, pulls, transfers, download, storeLayer } = counted({ isDown: true })
-    download({ boot: true, fromPeer: true, source: 'local', client: 'starling-boot' })
-    download({ boot: true, fromPeer: true, status: 404 })
-    storeLayer()
-    assert.deepEqual(state, { isDown: true, local: 0, peers: 1000, registry: 0, uploaded: 1000 })
-    assert.deepEqual(pulls.pulls(), [])
-    assert.deepEqual(
-      transfers.recent().map(({ client }) => client),
-      ['starling-boot'],
-    )
-  })
-
-  it('adds a late layer to its pull until the image is stored', () => {
-    const { pulls, download, storeImage, pause } = counted()
-    const tags = () => pulls.pulls().map(({ tag }) => tag)
-    pulls.requested(tagRequest('1'))
-    pause()
-    download()
-    assert.deepEqual(tags(), ['1'])
-    storeImage()
-    pause()
-    download()
-    assert.deepEqual(tags(), ['1', undefined])
-  })
-
-  it('keeps a slow download through a flood of other pulls, and forgets those after an hour', () => {
-    const { state, clock, pulls, download, storeLayer } = counted()
-    download({ status: 404 })
-    for (let index = 0; index < 2 * pullLogLimits.pulls; index++)
-      pulls.requested(tagRequest('1', `r${index}`))
-    assert.equal(pulls.pulls().length, pullLogLimits.pulls)
-    storeLayer()
-    assert.equal(state.registry, 1000)
-    clock.pass(3_600_000)
-    pulls.sweep()
-    assert.deepEqual(
-      pulls.pulls().map(({ repository }) => repository),
-      ['team/app'],
-    )
-  })
-
-  it('attributes no blob to a request that is over an hour old', () => {
-    const { state, clock, download, storeLayer } = counted()
-    download({ status: 404 })
-    clock.pass(3_600_000)
-    storeLayer()
-    assert.equal(state.registry, 0)
-  })
-
-  it('limits the parts of each pull and of all pulls, and keeps the name of a pull', () => {
-    const { pulls, download } = counted()
-    const digests = Array.from({ length: 520 }, (_, index) => fakeDigest(`${index}`))
-    for (let index = 0; index < 9; index++) {
-      pulls.requested(tagRequest('1', `r${index}`))
-      for (const one of digests) download({ path: `/v2/r${index}/blobs/${one}` })
-    }
-    assert.deepEqual(
-      pulls.pulls().map(({ parts }) => [parts.size, parts.has('1')]),
-      Array(pullLogLimits.parts / pullLogLimits.partsPerPull).fill([pullLogLimits.partsPerPull, true]),
-    )
-  })
 })
