@@ -9,7 +9,15 @@ const [amd, arm] = ['linux/amd64', 'linux/arm64']
 const peer = { name: 'b', zone: '' }
 
 function buildOf(seed: string, revision: number, ...platforms: string[]): Build {
-  return { name, revision, digest: fakeDigest(seed), platforms, sizeBytes: 1, copies: '1', maxDiskPercent: 80 }
+  return {
+    name,
+    revision,
+    digest: fakeDigest(seed),
+    platforms,
+    sizeBytes: 1,
+    copies: '1',
+    maxDiskPercent: 80,
+  }
 }
 
 const old = buildOf('old', 1, amd, arm)
