@@ -7,7 +7,7 @@ import { parse } from 'smol-toml'
 import { eventually } from '../support/eventually.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { failingOutput } from '../support/kube/workstation.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { release0130, releasedBin, skipWithoutReleased } from '../support/released.ts'
 import {
   findScaleOutPrograms,
   nodeImageReference,
@@ -18,13 +18,11 @@ import {
 } from '../support/scale-out/lab.ts'
 import { addNode } from '../support/scale-out/new-node.ts'
 
-/** Version 0.13.0, the last one that takes a boot entry for an operator's endpoint. */
-const earlier = '5b58b9fd'
 const hostsDir = '/etc/containerd/certs.d/_default'
 const programs = await findScaleOutPrograms()
 
 describe('boot-config', {
-  skip: ('missing' in programs && programs.missing) || skipWithoutReleased(earlier),
+  skip: ('missing' in programs && programs.missing) || skipWithoutReleased(release0130),
 }, () => {
   let lab: ScaleOutLab
   let script: string
@@ -39,7 +37,7 @@ describe('boot-config', {
   before(async () => {
     if ('missing' in programs) return
     lab = await openScaleOutLab(programs, { layout: 'eks', newNodes: 1, scale: 0.01 })
-    const plugin = `${dirname(await releasedBin(earlier))}/kubectl-starling`
+    const plugin = `${dirname(await releasedBin(release0130))}/kubectl-starling`
     await lab.shell(`${plugin} install --yes --node-image ${nodeImageReference} 2>&1`)
     await lab.deploy()
   })
