@@ -8,7 +8,7 @@ import type { HostsDisk } from './hosts-disk.ts'
 import { isOwnName, statOf } from './hosts-folder.ts'
 import { replaceAtomically, replaceLink, writeAtomically } from './hosts-scratch.ts'
 import { fileName } from './hosts-toml.ts'
-import { standInTarget } from './link-paths.ts'
+import { linkTarget, standInTarget } from './link-paths.ts'
 
 /** Lists the links that exist, so that a deleted one differs from a new file in the target. */
 const listName = '.starling.links'
@@ -49,6 +49,7 @@ export async function passOnFiles(certsDir: string, standIn: string, disk: Hosts
   const target = standInTarget(standIn) ?? ''
   const [dir, targetDir] = [join(certsDir, standIn), join(certsDir, target)]
   if ((await statOf(targetDir))?.isDirectory() !== true) return
+  await passOnHostsLink(certsDir, standIn, target, disk)
   const present = await namesIn(dir)
   for (const name of new Set([...present, ...(await readList(dir))])) {
     if (await isLinkTo(target, dir, name)) continue
@@ -65,4 +66,20 @@ export async function passOnFiles(certsDir: string, standIn: string, disk: Hosts
     }
   }
   await linkFiles(certsDir, standIn, dir, disk)
+}
+
+/** A hosts.toml that is a file counts for the target when it is read (hosts-originals.ts). A link must exist there. */
+async function passOnHostsLink(
+  certsDir: string,
+  standIn: string,
+  target: string,
+  disk: HostsDisk,
+): Promise<void> {
+  const [from, to] = [join(certsDir, standIn, fileName), join(certsDir, target, fileName)]
+  const source = await statOf(from)
+  if (source?.isSymbolicLink() !== true || source.ctimeMs < ((await statOf(to))?.ctimeMs ?? 0)) return
+  const text = await readlink(from)
+  const isThere = text === (await readlink(to).catch(() => undefined))
+  if (!isThere && (await linkTarget(certsDir, join(standIn, fileName))) !== target)
+    await replaceLink(to, text, disk)
 }

@@ -90,6 +90,13 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
     { do: 'change the password', in: 'all' },
     cache,
   ],
+  'a file is linked through a linked directory': [
+    ...inherited,
+    cache,
+    link,
+    { do: 'link the file', from: '_default', in: 'b.test' },
+    update,
+  ],
   'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],
   'a second node replaces a linked file just before its backup': [
     cache,
