@@ -93,7 +93,7 @@ it("the status reports a discarded edit of hosts.toml until the operator's file 
   const isReported = () => a.problems().includes('HOSTS_EDIT_DISCARDED')
   await writeFile(`${file}.new`, (await readFile(file, 'utf8')).replace('"1s"', '"9s"'))
   renameSync(`${file}.new`, file)
-  await becomes(isReported, true)
+  await becomes(async () => [isReported(), (await a.hostsToml()).includes('"9s"')], [true, false])
   await a.writeOperatorFile('certs.d')
   await becomes(async () => [isReported(), await a.usesMirror()], [false, true])
 })
