@@ -37,7 +37,7 @@ Most keys apply immediately. These are the exceptions:
 | Effect of a change | Keys |
 |---|---|
 | The node restarts its peer network | \`p2p\`, \`bootstrap\`, \`store\`, \`auditInterval\`, \`excludeReferences\`, \`shareLatest\`, \`retainLayers\`, \`flightPatience\` |
-| None until the node restarts. The chart restarts its pods for you | \`node\`, \`dataDir\`, \`ops\`, \`health\`, \`log\`, \`metrics\`, \`server\`, \`token\`, \`tokenFile\`, \`supervisor.listen\`, \`supervisor.advertise\`, \`supervisor.names\`, \`shutdownGrace\`, \`trust.authority\`, \`trust.kubelet\` |
+| None until the node restarts. The chart restarts its pods for you | \`node\`, \`dataDir\`, \`ops\`, \`health\`, \`log\`, \`metrics\`, \`server\`, \`token\`, \`tokenFile\`, \`supervisor.listen\`, \`supervisor.advertise\`, \`supervisor.names\`, \`shutdownGrace\`, \`boot\`, \`trust.authority\`, \`trust.kubelet\` |
 
 While the peer network restarts, the registry API uses the last catalog, and a pull of a new image waits for up to 3 s.
 Shared downloads continue, except those of a repository that the change excludes.`

@@ -254,6 +254,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       log: 'log.level=debug',
       metrics: 'metrics.spegelNames=true',
       shutdownGraceMs: 'shutdownGrace=1s',
+      boot: 'boot.port=5005',
     }
     // The role is set on the command line, trustKubelet also changes the pod's volumes, and the chart rejects server.
     const all = Object.keys(atStart).concat('role', 'trustKubelet', 'join')

@@ -193,7 +193,7 @@ it must not start to share every registry.
 {{- /* A checksum of the keys that a node reads only at startup, so that changing one restarts the pods. */}}
 {{- define "starling.startChecksum" -}}
 {{- $config := include "starling.config" . | fromYaml }}
-{{- $keys := pick $config "node" "dataDir" "ops" "health" "log" "metrics" "shutdownGrace" "server" "token" "tokenFile" }}
+{{- $keys := pick $config "node" "dataDir" "ops" "health" "log" "metrics" "shutdownGrace" "boot" "server" "token" "tokenFile" }}
 {{- with $config.trust.kubelet }}{{ $_ := set $keys "kubelet" . }}{{ end }}
 {{- dict "keys" $keys "authority" $config.trust.authority | toJson | sha256sum }}
 {{- end }}

@@ -18,12 +18,12 @@ export interface BootProbe {
 }
 
 /** With `no-key`, the kubelet has not delivered the Secret yet, so the address was not tried. */
-type Outcome =
+type AddressOutcome =
   | { readonly outcome: 'no-key' }
   | { readonly outcome: 'reached'; readonly ip: string }
   | { readonly outcome: 'failed'; readonly reason: string }
 
-export type BootProbeResult = Outcome & {
+export type BootProbeResult = AddressOutcome & {
   /** The registries that have settings of their own on this node. */
   readonly registries: readonly string[]
   /** Whether this node's settings treat any image as private. */
@@ -44,7 +44,7 @@ export async function probeBootAddress(config: NodeConfig, probe: BootProbe): Pr
 }
 
 /** Only a Starling of this cluster has a certificate from the boot CA, so any response but a refusal of the key proves the route. */
-function request({ address, key }: BootProbe): Promise<Outcome> {
+function request({ address, key }: BootProbe): Promise<AddressOutcome> {
   const signal = AbortSignal.timeout(timeoutMs)
   const tls = { ca: key.caPem, cert: key.certPem, key: key.keyPem }
   return new Promise((resolve) =>
