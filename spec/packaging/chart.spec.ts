@@ -277,8 +277,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
   })
 
   it('creates monitors and alerts only if their CRDs exist', async () => {
-    const switches = ['podMonitor', 'serviceMonitor', 'prometheusRule'].map((name) => `${name}.enabled=true`)
-    const wanted = ['--set', switches.join(',')]
+    const wanted = ['--set=podMonitor.enabled=true,serviceMonitor.enabled=true,prometheusRule.enabled=true']
     const kinds = ['PodMonitor', 'PrometheusRule', 'ServiceMonitor']
     const known = kinds.flatMap((kind) => ['--api-versions', `monitoring.coreos.com/v1/${kind}`])
     const monitorsOf = async (...args: readonly string[]) =>
