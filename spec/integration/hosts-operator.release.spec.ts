@@ -1,19 +1,13 @@
 // An operator's changes to `certs.d` beside running nodes, with the installer's settings and pulls through CRI.
 
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
-import { existsSync, globSync, readFileSync, readlinkSync, statSync } from 'node:fs'
+import { existsSync, globSync, readlinkSync, statSync } from 'node:fs'
 import { appendFile, cp, mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
-import { createServer, type IncomingHttpHeaders } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { after, before, beforeEach, describe, it } from 'node:test'
+import { describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
-import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { eventually } from '../support/eventually.ts'
-import { installedSettings, managedHosts } from '../support/installed.ts'
 import { codeBlocks } from '../support/manual.ts'
-import { buildImage } from '../support/oci-image.ts'
 import { hasProblem, problemCodesOf } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
 import {
@@ -25,117 +19,32 @@ import {
 } from '../support/released.ts'
 import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
-import { type Lab, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
+import { registry, skipLab } from './containerd-lab.ts'
+import { operatorLab, waits } from './hosts-operator-lab.ts'
 import { pull } from './private-lab.ts'
-
-const waits = { timeoutMs: 60_000 }
 
 for (const release of skipLab === false ? await testedReleases() : []) {
   describe(`with containerd ${release.series}`, { skip: release.skip }, () => {
-    let lab: Lab
-    let images = 0
-    let cacheUrl = ''
-    /** A cache without images, so every pull continues to the registry. Starling's own anonymous requests do not count. */
-    const cacheRequests: IncomingHttpHeaders[] = []
-    const cache = createServer(({ headers }, response) => {
-      if (headers['user-agent']?.startsWith('containerd/')) cacheRequests.push(headers)
-      response.writeHead(404).end()
-    })
-    const starling = () => lab.node(0).starling
-    const at = (...names: string[]) => join(starling().dir, 'certs.d', ...names)
-    const file = () => at(registry, 'hosts.toml')
-    const textAt = (path: string) => (existsSync(path) ? readFileSync(path, 'utf8') : '')
-    const hasMirror = (path = file()) => textAt(path).includes(starling().registryUrl)
-    const ownFile = (password: string) =>
-      `server = "https://${registry}"\n\n[host."${cacheUrl}"]\ncapabilities = ["pull", "resolve"]\n[host."${cacheUrl}".header]\nx-token = "${password}"\n`
-    const allText = () =>
-      globSync(['**/*', '**/.*'], { cwd: at() })
-        .flatMap((name) => (statSync(at(name), { throwIfNoEntry: false })?.isFile() ? textAt(at(name)) : []))
-        .join()
-    const status = () => starling().ops<StatusView>('status')
-    const cleanup = () =>
-      runOrFail(process.execPath, [starlingBin, 'cleanup', '--config', starling().configFile])
-
-    /** Like Ansible or `sed -i`. */
-    async function replace(text: string): Promise<void> {
-      await mkdir(at(registry), { recursive: true })
-      await writeFile(`${file()}.new`, text)
-      await rename(`${file()}.new`, file())
-    }
-    const sed = (from: string, to: string) => replace(textAt(file()).replaceAll(from, to))
-
-    async function pushNew(): Promise<string> {
-      const tag = ++images
-      await lab.push(
-        `team/app:${tag}`,
-        await buildImage({ seed: `op-${tag}`, layers: [{ sizeBytes: 1_000 }] }),
-      )
-      return `${registry}/team/app:${tag}`
-    }
-
-    /** Pulls a new image, and returns the passwords that the cache has received. */
-    async function passwordsOfPull(): Promise<unknown[]> {
-      const name = await pushNew()
-      cacheRequests.length = 0
-      await pull(lab.node(0), name)
-      return [...new Set(cacheRequests.map((headers) => headers['x-token']))]
-    }
-
-    async function pullFromPeer(): Promise<void> {
-      const name = `${madeUp}/team/app:${++images}`
-      await lab.import(1, name, await buildImage({ seed: name, layers: [{ sizeBytes: 1_000 }] }))
-      await waitHolders(starling(), name, [lab.node(1).starling.name])
-      await eventually(() => pull(lab.node(0), name).then(() => true), waits)
-    }
-
-    /** Every pull during `act` must succeed. */
-    async function whilePulling(act: () => Promise<void>): Promise<number> {
-      const name = await pushNew()
-      const failures: string[] = []
-      let [count, isDone] = [0, false]
-      const fail = (error: unknown) =>
-        failures.push(`with the ${starling().bin === starlingBin ? 'current' : 'released'} version: ${error}`)
-      const loop = async () => {
-        for (; !isDone; count++) await pull(lab.node(0), name).catch(fail)
-      }
-      const loops = Promise.all([loop(), loop()])
-      await act().finally(() => {
-        isDone = true
-        return loops
-      })
-      assert.deepEqual(failures, [])
-      assert.ok(count > 0)
-      return count
-    }
-
-    before(async () => {
-      await once(cache.listen(0, '127.0.0.1'), 'listening')
-      cacheUrl = `http://127.0.0.1:${(cache.address() as AddressInfo).port}`
-      lab = await startLab({
-        nodes: 2,
-        cri: true,
-        releaseOf: () => release,
-        configure: (config, { dir }) => ({
-          ...config,
-          ...installedSettings,
-          ...managedHosts,
-          public: { ...installedSettings.public, repositories: [madeUp] },
-          trust: { authority: join(dir, '..', 'trust', 'ca') },
-        }),
-      })
-    })
-    after(async () => {
-      cache.close().closeAllConnections()
-      await lab?.[Symbol.asyncDispose]()
-    })
-    beforeEach(async () => {
-      await starling().stop()
-      await rm(at(), { recursive: true, force: true })
-      await replace(ownFile('password-0'))
-      starling().bin = starlingBin
-      await starling().start()
-      await eventually(hasMirror, waits)
-    })
+    const {
+      cacheRequests,
+      starling,
+      at,
+      file,
+      textAt,
+      hasMirror,
+      ownFile,
+      allText,
+      status,
+      cleanup,
+      replace,
+      sed,
+      pushNew,
+      passwordsOfPull,
+      pullFromPeer,
+      whilePulling,
+      node,
+      cacheOrigin,
+    } = operatorLab(release)
 
     it('pulls work from a backup of only the hosts.toml files, and from a copy of one', async () => {
       await pullFromPeer()
@@ -146,7 +55,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
       await rm(backup, { recursive: true })
       assert.deepEqual(await passwordsOfPull(), ['password-0'])
       await cp(file(), join(backup, registry, 'hosts.toml'))
-      await lab.node(0).containerd.ctr('content', 'fetch', '--hosts-dir', backup, await pushNew())
+      await node(0).containerd.ctr('content', 'fetch', '--hosts-dir', backup, await pushNew())
       await rm(backup, { recursive: true })
       await cleanup()
       assert.equal(textAt(file()), ownFile('password-0'))
@@ -227,7 +136,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
       await starling().start()
       await eventually(hasMirror, waits)
       await cp(file(), `${file()}.bak`)
-      await eventually(() => !textAt(file()).includes(cacheUrl), waits)
+      await eventually(() => !textAt(file()).includes(cacheOrigin()), waits)
       await starling().stop()
       assert.deepEqual(await passwordsOfPull(), [])
       starling().bin = starlingBin
@@ -262,7 +171,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
 
     it("a linked directory does not get its target's credentials", async () => {
       const settings = await readFile(starling().registriesFile, 'utf8')
-      const other = new URL(cacheUrl).host
+      const other = new URL(cacheOrigin()).host
       await starling().stop()
       await rm(at(), { recursive: true })
       await mkdir(at('hub.test'), { recursive: true })
@@ -278,7 +187,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
           waits,
         )
         await passwordsOfPull()
-        await assert.rejects(pull(lab.node(0), `${other}/team/app:1`))
+        await assert.rejects(pull(node(0), `${other}/team/app:1`))
         assert.deepEqual([...new Set(cacheRequests.map(({ authorization }) => authorization))], [undefined])
         await starling().stop()
         await cleanup()
@@ -289,7 +198,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
     })
 
     it('two nodes on one directory fail no pull, and report the conflict', async (t) => {
-      const other = lab.node(1).starling
+      const other = node(1).starling
       const settings = await readFile(other.configFile, 'utf8')
       await Promise.all([starling().stop(), other.stop()])
       await writeFile(other.configFile, stringify({ ...parse(settings), certsDir: at() }))
