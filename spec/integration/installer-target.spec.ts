@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { after, before, describe, it } from 'node:test'
+import { pausedNodeName } from '../../lib/tools/cluster-installer/plan/paused.ts'
 import { builtBin } from '../support/built.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { chart, inStarling } from '../support/kube/chart.ts'
@@ -103,6 +104,17 @@ describe("the installer's choice of a cluster", { skip }, () => {
     assert.equal(code, 0, stderr)
     assert.ok(stdout.includes(`${proxyUrl}/own`), stdout)
     assert.ok(requests.every((line) => line.startsWith('own ')))
+  })
+
+  it('pauses with the role edit and without Helm', async () => {
+    const kubectl = (...args: readonly string[]) => control.kubectl(...inStarling, ...args)
+    const nodeName = () => kubectl('get', 'daemonset/starling', '-o=jsonpath={.spec.template.spec.nodeName}')
+    await kubectl('create', 'rolebinding', 'on-call', '--clusterrole=edit', '--user=on-call')
+    await kubectl('annotate', '--overwrite', 'daemonset/starling', 'starling/withdraws=true')
+    const { code, stderr } = await onServer('false', 'pause', '--as=on-call')
+    assert.deepEqual([code, /\[\w+\]/.exec(stderr)?.[0]], [0, undefined], stderr)
+    assert.ok(requests.includes('own POST'))
+    assert.equal(await nodeName(), pausedNodeName)
   })
 
   it('changes nothing if Helm reaches another cluster', async () => {
