@@ -41,7 +41,7 @@ export interface ReadFolder extends Pick<FoundFolder, 'folder' | 'files' | 'prob
   readonly changedMs?: number
 }
 
-export type Origin =
+export type FolderOrigin =
   | {
       readonly kind: 'linkedDirectory'
       readonly link: HostsLink
@@ -58,7 +58,7 @@ export type Origin =
   | { readonly kind: 'edited' | 'overFile'; readonly original: HostsText }
   | { readonly kind: 'generated'; readonly isCreated: boolean }
 
-export function originOf(dir: ReadFolder): Origin {
+export function originOf(dir: ReadFolder): FolderOrigin {
   const { folder, hosts, directoryLink, hostsLink } = dir
   const file = typeof hosts === 'object' ? hosts : undefined
   if (file !== undefined && (directoryLink ?? hostsLink) === undefined && ownerOf(file.text) !== 'foreign')
@@ -73,7 +73,7 @@ export function originOf(dir: ReadFolder): Origin {
   return isEmptied ? { kind: 'emptied' } : { kind: 'untouched', original }
 }
 
-function originOfGenerated(dir: ReadFolder, file: ReadFile): Origin {
+function originOfGenerated(dir: ReadFolder, file: ReadFile): FolderOrigin {
   const { folder, backup, backupLink, isBare = false, isMisjudged = false } = dir
   const [record, before] = [recordOf(file.text), beforeOf(file.text)]
   const original = withoutOverlay(file, folder, backup)

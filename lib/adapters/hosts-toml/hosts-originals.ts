@@ -1,7 +1,7 @@
 // Determines what each directory has without Starling, from its own origin and those of the directories that it depends on.
 
 import { basename } from 'node:path'
-import { type Origin, originOf, type ReadFolder } from './folder-origin.ts'
+import { type FolderOrigin, originOf, type ReadFolder } from './folder-origin.ts'
 import {
   byFolder,
   type FoundFolder,
@@ -35,7 +35,7 @@ export function withOriginals(read: readonly ReadFolder[], isK3s: boolean): Foun
   return withFiles.map((state) => withLinkedDirectory(state, withFiles))
 }
 
-function factsOf(origin: Origin): Partial<State> {
+function factsOf(origin: FolderOrigin): Partial<State> {
   switch (origin.kind) {
     case 'linkedDirectory':
       return {
