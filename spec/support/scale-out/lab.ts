@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { ClusterHealthView } from '../../../lib/base/core/activity-view.ts'
+import type { ImageView } from '../../../lib/base/core/ops-view.ts'
 import type { OutageReadiness } from '../../../lib/base/core/outage-readiness.ts'
 import { newestContainerd } from '../containerd-release.ts'
 import { eventually } from '../eventually.ts'
@@ -14,6 +15,7 @@ import { eksLayout, k3sLayout, type Layout } from '../kube/layouts.ts'
 import type { KubeMachine } from '../kube/machine.ts'
 import { findKubernetes, type KubePrograms } from '../kube/programs.ts'
 import { openWorkstation } from '../kube/workstation.ts'
+import type { PlatformImage } from '../oci-image.ts'
 import { prepareWorkloads, privatePort, workloadSelector } from './workloads.ts'
 
 export const layouts = { eks: eksLayout(3), k3s: k3sLayout } as const
@@ -23,7 +25,7 @@ export type LayoutName = keyof typeof layouts
 export type RegistryState = 'slow' | 'unlimited' | 'outage'
 
 export const nodeImageReference = `${registryName}/library/node:1`
-const nodeImageBytes = 77 * 2 ** 20
+const officialNodeImageBytes = 77 * 2 ** 20
 export const waiting = { timeoutMs: 240_000, intervalMs: 500 }
 
 export interface ScaleOutOptions {
@@ -66,6 +68,12 @@ export async function runningWorkloads(cluster: KubeCluster, node: string): Prom
   return pods.filter(({ status }) => status.phase === 'Running').length
 }
 
+function blobBytesOf(images: readonly PlatformImage[]): number {
+  const blobs = images.flatMap(({ config, layers }) => [config, ...layers])
+  const sizes = new Map(blobs.map(({ digest, size }) => [digest, size]))
+  return sizes.values().reduce((sum, size) => sum + size, 0)
+}
+
 /** Starts the cluster without Starling and without workloads. */
 export async function openScaleOutLab(programs: Programs, options: ScaleOutOptions) {
   await using undo = new AsyncDisposableStack()
@@ -74,7 +82,7 @@ export async function openScaleOutLab(programs: Programs, options: ScaleOutOptio
     startKubernetes(programs, 2, layout, { spareMachines: options.newNodes, pullsSandbox: true }).then(
       (started) => undo.use(started),
     ),
-    nodeImageOfSize(nodeImageBytes * options.scale),
+    nodeImageOfSize(officialNodeImageBytes * options.scale),
   ])
   const oldNodes = [...cluster.machines]
   await addDnsService(cluster)
@@ -94,12 +102,14 @@ export async function openScaleOutLab(programs: Programs, options: ScaleOutOptio
   return {
     cluster,
     layout,
-    layoutName: options.layout,
     programs,
     oldNodes,
-    nodeImage,
     workloads,
+    /** The size of the blobs that a new node needs for the workloads, without the Node.js image. */
+    workloadBytes: blobBytesOf(workloads.map(({ image }) => image)),
+    nodeImageBytes: blobBytesOf([nodeImage]),
     registries,
+    privateRegistry,
     shell,
     status,
     /** Runs the workloads on the old nodes. */
@@ -126,6 +136,12 @@ export async function openScaleOutLab(programs: Programs, options: ScaleOutOptio
         async () => {
           const { outage } = await status()
           assert.partialDeepStrictEqual(outage, { ready: workloads.length, inUse: workloads.length })
+          assert.deepEqual(outage?.bootEntry?.notReady ?? [], [])
+          const images: ImageView[] = JSON.parse(await shell('kubectl starling images --output json'))
+          assert.ok(
+            images.every(({ kept }) => kept?.by.length === 2),
+            'the old nodes have finished their copies',
+          )
           return true
         },
         { ...waiting, intervalMs: 2000 },

@@ -2,11 +2,9 @@
 
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { elapse } from '../elapse.ts'
 import { eventually } from '../eventually.ts'
 import { dnsServiceAddress, startKubeProxy } from '../kube/kube-proxy.ts'
 import { type KubeMachine, storedPath } from '../kube/machine.ts'
-import { applyBootConfig } from './boot-config.ts'
 import {
   initializeNode,
   nodeImageReference,
@@ -21,17 +19,23 @@ export const startupTaint = 'startup-taint.cluster-autoscaler.kubernetes.io/star
 const closely = { ...waiting, intervalMs: 20 }
 
 export interface NewNodeOptions {
-  /** The output of `bootConfigOf`, which the node's pool has. */
+  /** The output of `kubectl starling boot-config`, which the node's pool has as user data. */
   readonly bootConfig?: string | undefined
   readonly taints?: readonly string[]
-  /** Kube-proxy starts this long after the Node has registered. By default, it runs before the kubelet. */
-  readonly proxyDelayMs?: number | undefined
+  /** Default: that of the old nodes. */
+  readonly zone?: string
+  /** Is called when the Node has registered, and delays kube-proxy until it resolves. By default, kube-proxy runs before the kubelet. */
+  readonly startsProxy?: (() => Promise<unknown>) | undefined
 }
 
 export interface NewNode extends AsyncDisposable {
   readonly machine: KubeMachine
-  /** Waits until all workloads run. Returns the time since the registration of the Node, and the registries' blob bytes until then. */
-  workloadsRun(): Promise<{ readonly afterMs: number; readonly registryBytes: number }>
+  /** Waits until all workloads run, and returns the time since the registration of the Node. */
+  workloadsRun(): Promise<number>
+  /** The blob bytes that the registries have sent since its kubelet started. */
+  registryBytes(): number
+  /** Waits until its own Starling is in hosts.toml. */
+  hasMirror(): Promise<unknown>
   /** Waits until Starling has joined, and returns the durations of its start. */
   starlingRuns(): Promise<StarlingStart>
 }
@@ -43,8 +47,7 @@ export interface StarlingStart {
   readonly joinMs: number
 }
 
-/** The blob bytes that the registries have sent since the last node was added. */
-export function registryBytes({ registries }: ScaleOutLab): number {
+function registryBytes({ registries }: ScaleOutLab): number {
   return registries
     .flatMap((registry) => registry.requests())
     .filter(({ method, path, status }) => method === 'GET' && path.includes('/blobs/') && status < 300)
@@ -59,32 +62,36 @@ function timeOf(log: string, text: string): number {
   return Date.parse(time)
 }
 
+/** User data runs before containerd, but these machines have already started it. */
+async function runUserData(machine: KubeMachine, script: string): Promise<void> {
+  const { code, stderr } = await machine.run('sh', [], script)
+  if (code !== 0) throw new Error(`the user data ended with ${code}\n${stderr}`)
+  await machine.restart('containerd')
+}
+
 /** Adds a node whose kubelet pulls in parallel, as on EKS and K3s. Resolves when its Node exists. Disposing removes the node. */
 export async function addNode(lab: ScaleOutLab, options: NewNodeOptions = {}): Promise<NewNode> {
   const { cluster, layout, programs, oldNodes } = lab
-  const { bootConfig, taints = [], proxyDelayMs } = options
+  const { bootConfig, taints = [], zone = 'a', startsProxy } = options
   const machine = await cluster.addMachine({
-    zone: 'a',
+    zone,
     taints: taints.map((key) => ({ key, effect: 'NoSchedule' })),
     kubeletSettings: { serializeImagePulls: false, clusterDNS: [dnsServiceAddress] },
   })
   const { name } = machine
   const read = (path: string) => readFile(join(cluster.dir, name, storedPath(path)), 'utf8')
   await provision(cluster, machine)
-  if (bootConfig !== undefined) await applyBootConfig(lab, machine, bootConfig)
+  if (bootConfig !== undefined) await runUserData(machine, bootConfig)
   const startProxy = (nodeName?: string) =>
     startKubeProxy(programs['kube-proxy'], cluster, machine, nodeName).then(Date.now)
   // Before its own Node exists, kube-proxy reads the zone from an old one.
-  const earlyProxyMs = proxyDelayMs === undefined ? await startProxy(oldNodes[0]?.name) : 0
+  const earlyProxyMs = startsProxy === undefined ? await startProxy(oldNodes[0]?.name) : 0
   for (const registry of lab.registries) registry.forget()
   await machine.enableKubelet()
   await eventually(() => cluster.control.get(`nodes/${name}`), closely)
   const registeredMs = Date.now()
   await initializeNode(cluster, layout, name)
-  const proxyMs =
-    proxyDelayMs === undefined
-      ? Promise.resolve(earlyProxyMs)
-      : elapse(proxyDelayMs, 'the delay of kube-proxy').then(() => startProxy())
+  const proxyMs = startsProxy?.().then(() => startProxy()) ?? Promise.resolve(earlyProxyMs)
   let isRemoved = false
   const hasMirror = async () =>
     isRemoved ||
@@ -102,8 +109,10 @@ export async function addNode(lab: ScaleOutLab, options: NewNodeOptions = {}): P
           { cause },
         )
       })
-      return { afterMs: Date.now() - registeredMs, registryBytes: registryBytes(lab) }
+      return Date.now() - registeredMs
     },
+    registryBytes: () => registryBytes(lab),
+    hasMirror: () => hostsMs,
     async starlingRuns() {
       const agentLog = () => machine.type('sh', '-c', 'cat /var/log/pods/starling_*/starling/*.log')
       const joinedMs = await eventually(async () => timeOf(await agentLog(), 'joined the cluster'), waiting)
