@@ -8,7 +8,7 @@ import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 
 type ImageViews = Pick<NodeView, 'images' | 'listImages'>
 type Outlook = NonNullable<ImageView['withoutRegistry']>
-type Settings = Pick<NodeConfig, 'boot' | 'keepUsed'>
+type BootSettings = Pick<NodeConfig, 'boot' | 'keepUsed'>
 type BootReadiness = NonNullable<OutageReadiness['bootEntry']>
 
 /** With two holders, the loss of one node does not prevent its replacement. */
@@ -17,7 +17,7 @@ const wantedHolders = 2
 const archiveRemedy = () => `preload the archive of ${advice.plugin('export --output starling.tar')}`
 
 /** Kept copies download the missing layers of a public image by themselves. */
-const copiesRemedy = ({ keepUsed }: Settings) =>
+const copiesRemedy = ({ keepUsed }: BootSettings) =>
   keepUsed === undefined
     ? advice.set({ 'keepUsed.enabled': true })
     : `nodes copy it while the registry is up; if this persists, ${archiveRemedy()}`
@@ -27,7 +27,7 @@ const hasName = ({ reference, registry, repository, digest }: ImageView, name: s
   name === reference || name === `${registry}/${repository}@${digest}`
 
 /** Undefined if a boot entry serves the image in an outage. */
-function remedyFor({ pullable, reason, remedy }: Outlook, settings: Settings): string | undefined {
+function remedyFor({ pullable, reason, remedy }: Outlook, settings: BootSettings): string | undefined {
   if (settings.boot === undefined) return archiveRemedy()
   // The serving node cannot see the pods of a new node, so their namespaces open no image there.
   if (reason === 'namespaces' || reason === 'private')
@@ -40,7 +40,7 @@ function remedyFor({ pullable, reason, remedy }: Outlook, settings: Settings): s
 export function withStartupImages(
   views: ImageViews,
   startupNames: () => readonly string[],
-  settings: () => Settings,
+  settings: () => BootSettings,
 ): ImageViews {
   function corrected(image: ImageView): ImageView {
     const { withoutRegistry } = image
@@ -68,7 +68,7 @@ export function withStartupImages(
 export function bootReadiness(
   images: readonly ImageView[],
   startupNames: readonly string[],
-  settings: Settings,
+  settings: BootSettings,
 ): BootReadiness | undefined {
   if (settings.boot === undefined || startupNames.length === 0) return undefined
   // An image from `localhost`, such as the sandbox image of EKS, is part of the machine image.
