@@ -1,10 +1,20 @@
 import assert from 'node:assert/strict'
 import { randomUUID } from 'node:crypto'
 import { join } from 'node:path'
-import { after, before, describe, it } from 'node:test'
+import { after, before, describe, it, type TestContext } from 'node:test'
 import { createOpsClient } from '../../lib/adapters/ops-client/client.ts'
+import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
 import type { ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
-import type { RepairActions, RepairProgress } from '../../lib/base/core/repair.ts'
+import type { OutageReadiness } from '../../lib/base/core/outage-readiness.ts'
+import { parseReference } from '../../lib/base/core/reference.ts'
+import { bytesOf, type RepairActions, type RepairProgress } from '../../lib/base/core/repair.ts'
+import {
+  type RepairPlan,
+  repairCluster,
+  reportMissingLayers,
+} from '../../lib/tools/cluster-installer/repair/repair.ts'
+import type { InstallerSession } from '../../lib/tools/cluster-installer/session.ts'
+import { ClusterTools } from '../../lib/tools/cluster-installer/tools.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
@@ -62,6 +72,42 @@ async function repair(node: LabNode, name: string) {
   return call(node, 'repair-end', { id })
 }
 
+/** Takes the place of kubectl, in a cluster whose pods run these images on one node. */
+function sessionOn(t: TestContext, node: LabNode, running: readonly (readonly [string, PlatformImage])[]) {
+  const spec = { nodeName: 'node' }
+  const agent = {
+    metadata: { name: 'agent' },
+    spec,
+    status: { conditions: [{ type: 'Ready', status: 'True' }] },
+  }
+  const pods = running.map(([image, { root }]) => ({
+    metadata: { name: 'web', namespace: 'shop' },
+    spec: { ...spec, containers: [{ name: 'app', image }] },
+    status: { containerStatuses: [{ name: 'app', imageID: `${image}@${root.digest}` }] },
+  }))
+  const tools = new ClusterTools('starling', { options: [], files: [] }, t.signal)
+  t.mock.method(ClusterTools.prototype, 'list', async () => pods)
+  t.mock.method(ClusterTools.prototype, 'listNamed', async (_: string, name: string) =>
+    name === 'starling' ? [agent] : [],
+  )
+  t.mock.method(ClusterTools.prototype, 'starling', async (_: string, args: readonly string[]) => {
+    const [command, , action, body = ''] = args
+    if (command !== 'installer') return (await node.starling.cli(...args)).stdout
+    return JSON.stringify(await call(node, action as keyof RepairActions, JSON.parse(body)))
+  })
+  const lines: string[] = []
+  const report = (line: string) => void lines.push(line)
+  const session: InstallerSession = {
+    tools,
+    timeoutMs: 60_000,
+    report,
+    progress() {},
+    warn() {},
+    async confirm() {},
+  }
+  return { session, lines }
+}
+
 const stored = async ({ containerd }: LabNode) => {
   await containerd.collect()
   return (await containerd.ctr('images', 'ls', '-q')) + (await containerd.ctr('content', 'ls', '-q'))
@@ -79,6 +125,7 @@ for (const release of skipLab ? [] : await testedReleases()) {
       'team/d',
       'team/e',
     ].map((repository) => `${registry}/${repository}:1`) as [string, string, string, string, string]
+    const [open, alias] = [`${registry}/anonymous/f:1`, `${registry}/team/a:alias`]
     let lab: Awaited<ReturnType<typeof startKeepLab>>
     let one: LabNode
     let two: LabNode
@@ -100,6 +147,13 @@ for (const release of skipLab ? [] : await testedReleases()) {
         .sort()
     const digests = (layers: PlatformImage['layers']) => layers.map(({ digest }) => digest).sort()
 
+    async function registryBytes(): Promise<number> {
+      const { nodes } = await one.starling.ops<ClusterHealthView>('cluster')
+      return nodes.reduce((sum, { traffic }) => sum + (traffic?.registryBytes ?? assert.fail()), 0)
+    }
+    const counts = (bytes: number) =>
+      eventually(async () => assert.equal(await registryBytes(), bytes) ?? true, waiting)
+
     before(async () => {
       const options = { nodes: 2, discardsLayers: true, mirrors: ['*'], releaseOf: () => release, configure }
       lab = await startKeepLab(undo, { ...options, registryKind: 'token' })
@@ -107,13 +161,17 @@ for (const release of skipLab ? [] : await testedReleases()) {
       two = lab.node(1)
       base = await tinyImage('base')
       for (const [node, names] of [
-        [one, [first, manual, failing]],
+        [one, [first, manual, failing, open]],
         [two, [sibling, foreign]],
       ] as const) {
         await node.starling.stop()
         for (const name of names) {
-          await push(name, await tinyImage(name, name === manual || name === failing ? undefined : base))
+          await push(name, await tinyImage(name, [manual, failing, open].includes(name) ? undefined : base))
           await pull(node, name)
+        }
+        if (node === one) {
+          await push(alias, imageOf(first))
+          await pull(one, alias)
         }
         await node.containerd.collect()
         await node.starling.start()
@@ -123,6 +181,47 @@ for (const release of skipLab ? [] : await testedReleases()) {
       await runBriefly(one, manual)
     })
     after(() => undo.disposeAsync())
+
+    it('counts the same images as the installer and the status', async (t) => {
+      const { session, lines } = sessionOn(
+        t,
+        one,
+        [first, manual].map((name) => [name, imageOf(name)]),
+      )
+      const plans: RepairPlan[] = []
+      await repairCluster(session, { images: [], dryRun: true, showPlan: (plan) => plans.push(plan) })
+      await reportMissingLayers(session, {})
+      const names = [first, alias, manual]
+      assert.deepEqual(
+        [plans[0]?.count.names.toSorted(), Number.parseInt(lines.join(), 10)],
+        [names, names.length],
+      )
+      await eventually(async () => {
+        const { notReady } = await one.starling.ops<OutageReadiness>('outage')
+        return assert.deepEqual(notReady.map(({ reference }) => reference).sort(), names) ?? true
+      }, waiting)
+    })
+
+    it('reports the layers that a kept copy has downloaded meanwhile, as the traffic figures do', async (t) => {
+      const image = imageOf(open)
+      const sizeBytes = image.layers.reduce((sum, { size }) => sum + size, 0)
+      const before = await registryBytes()
+      async function confirm(): Promise<void> {
+        await runBriefly(one, open)
+        await waitKept(two.starling, image, 2)
+      }
+      const session = { ...sessionOn(t, one, [[open, image]]).session, confirm }
+      const { repaired, restored } = await repairCluster(session, {
+        images: [parseReference(open)],
+        dryRun: false,
+        showPlan() {},
+      })
+      assert.deepEqual(
+        [repaired, bytesOf(restored.filter(({ source }) => source === 'registry'))],
+        [1, sizeBytes],
+      )
+      await counts(before + sizeBytes)
+    })
 
     it('refuses layers for which the disk has no space', async () => {
       await using _ = await fillTo(lab.diskOf(0), 80.5)
@@ -176,12 +275,14 @@ for (const release of skipLab ? [] : await testedReleases()) {
     it('restores the layers from the registry, hides the carrier, and leaves the image private', async () => {
       const image = imageOf(first)
       lab.upstream.forget()
+      const before = await registryBytes()
       const { id, progress, carrier } = await start(one, first)
       const digest = carrier.split('@')[1] ?? assert.fail()
       await pull(one, carrier).catch(() => {})
       assert.equal((await advance(one, id, progress)).phase, 'done')
       assert.deepEqual(downloads(), digests(image.layers))
       await waitKept(two.starling, image, 2)
+      await counts(image.layers.reduce((sum, { size }) => sum + size, before))
       for (const { starling } of lab.nodes) {
         assert.deepEqual(await holdersOf(starling, digest), [])
         assert.ok(!(await starling.ops<ImageView[]>('images')).some((view) => view.digest === digest))

@@ -59,6 +59,20 @@ it('retainLayers releases only the layers of an excluded tag, and all layers onc
   await becomes(() => a.holds(shared), false)
 })
 
+it('a kept copy downloads a discarded public layer, which counts as traffic from the registry', async (t) => {
+  t.after(() => cluster.reload({}))
+  const counted = async () => {
+    const bytesOn = (node: typeof a) => node.metric('starling_pulled_bytes_total{from="upstream"}')
+    return (await bytesOn(a)) + (await bytesOn(b))
+  }
+  const image = await pullAndDiscard()
+  await becomes(() => b.view.where(image.name).holders.length, 1)
+  const afterPull = await counted()
+  await cluster.reload({ 'keepUsed.enabled': true })
+  using _ = a.schedule(image).start()
+  await becomes(counted, afterPull + (image.layers[0]?.size ?? 0))
+})
+
 it('starling cleanup releases the retained layers, but not with --dry-run', async (t) => {
   t.after(() => a.restart({}).then(cluster.settle))
   await cluster.reload({ retainLayers: true })

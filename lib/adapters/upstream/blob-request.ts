@@ -6,6 +6,7 @@ import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
 import type { BodyConsumer } from './connections.ts'
 import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
+import type { UpstreamEvents } from './upstream-events.ts'
 
 const request = {
   method: 'GET',
@@ -77,6 +78,7 @@ const idleTimeoutMs = 60_000
 export function lendBody(
   send: (consume: BodyConsumer) => Promise<unknown>,
   signal: AbortSignal | undefined,
+  events: UpstreamEvents,
 ): Promise<IncomingMessage | undefined> {
   return new Promise((resolve) => {
     let isLent = false
@@ -84,6 +86,8 @@ export function lendBody(
       if (isLent) return void body.destroy()
       isLent = true
       body.setTimeout(idleTimeoutMs, () => body.destroy())
+      // Without the pause, the listener would consume the body before the caller reads it.
+      body.pause().on('data', (chunk: Buffer) => events.emit('downloaded', chunk.length))
       resolve(signal ? addAbortSignal(signal, body) : body)
       await finished(body).catch(() => {})
     }).then(() => resolve(undefined))

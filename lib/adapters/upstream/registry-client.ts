@@ -349,13 +349,14 @@ export class RegistryClient implements Disposable {
     let sample: BlobSample | undefined
     const isServed = await this.#readBlob(blob, `0-${limits.maxBytes - 1}`, async (body) => {
       sample = await measureBody(body, limits)
+      this.events.emit('downloaded', sample.bytes)
     })
     return isServed ? sample : undefined
   }
 
-  /** Starts a download, whose body the caller must read or destroy. Undefined if no host serves it anonymously. Never rejects. */
+  /** Starts a download, whose body the caller must iterate or destroy. Undefined if no host serves it anonymously. Never rejects. */
   openBlob(blob: BlobName, fromByte: number, signal?: AbortSignal): Promise<IncomingMessage | undefined> {
-    return lendBody((consume) => this.#readBlob(blob, `${fromByte}-`, consume), signal)
+    return lendBody((consume) => this.#readBlob(blob, `${fromByte}-`, consume), signal, this.events)
   }
 
   async #readBlob(blob: BlobName, range: string, consume: BodyConsumer): Promise<boolean> {

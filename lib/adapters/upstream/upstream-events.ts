@@ -10,4 +10,6 @@ export type UpstreamEvents = EventEmitter<{
   recovery: [registry: string]
   /** The registry has served or refused a manifest outside the check for a pull. */
   response: [registry: string, isServed: boolean]
+  /** Starling itself has received part of a blob, for a kept copy or a measurement. */
+  downloaded: [bytes: number]
 }>

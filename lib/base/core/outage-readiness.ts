@@ -6,6 +6,8 @@ import type { TypeOf } from './api/shape.ts'
 /** How many of the images in use could start on another node without their registry. */
 export interface OutageReadiness extends TypeOf<typeof schema> {}
 
+export type ImageOutlook = Pick<TypeOf<typeof image>, 'reference' | 'inUse' | 'withoutRegistry'>
+
 /** The order is a wire format. */
 export const unlistedReasons = ['not-mirrored', 'loopback', 'excluded', 'no-holder'] as const
 
@@ -28,7 +30,7 @@ const fixes: Readonly<Record<UnlistedImage['reason'], (reference: string) => str
  * @param startupNames the names that are `neededAtStartup` among the unlisted images
  */
 export function outageReadiness(
-  images: readonly TypeOf<typeof image>[],
+  images: readonly ImageOutlook[],
   unlisted: readonly UnlistedImage[] = [],
   startupNames: readonly string[] = [],
 ): OutageReadiness {

@@ -36,6 +36,7 @@ export function createMonitors(
       moved: exporter.moved,
     }),
   )
+  parts.registryClient.events.on('downloaded', (bytes) => activity.count('registry', bytes))
   return {
     requests: new RecentRequests(),
     activity,

@@ -8,7 +8,7 @@ const totals = {
   since: time,
   /** Registry traffic saved: the bytes that pulls received from peers, also through a prefetch. */
   savedBytes: number,
-  /** Bytes that pulls received from registries. */
+  /** Bytes that pulls, kept copies, repairs and speed measurements received from registries. */
   registryBytes: number,
   /** Bytes that pulls received from the node's own store. */
   localBytes: number,

@@ -1,14 +1,23 @@
 import { bytesOf, fetchCommand, type MissingLayer } from '../../../base/core/repair.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import { formatSize } from '../../../base/core/units.ts'
+import type { ImageCount } from '../../cluster-installer/repair/plan/image-count.ts'
 import { nameOf } from '../../cluster-installer/repair/plan/pod-images.ts'
-import { type IncompleteImage, registryBytes } from '../../cluster-installer/repair/plan/queue.ts'
-import type { RepairResult, UnrepairedImage } from '../../cluster-installer/repair/repair.ts'
+import { registryBytes } from '../../cluster-installer/repair/plan/queue.ts'
+import type { RepairPlan, RepairResult, UnrepairedImage } from '../../cluster-installer/repair/repair.ts'
 import { formatTable, printable } from '../output.ts'
 
 const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`
 
-export function repairPlanText(images: readonly IncompleteImage[]): string {
+function countText({ names, otherBuilds }: ImageCount): string {
+  if (otherBuilds.length === 0) return counted(names.length, 'image')
+  const others = counted(otherBuilds.length, 'other build')
+  return names.length === 0
+    ? counted(otherBuilds.length, 'build')
+    : `${counted(names.length, 'image')} and ${others}`
+}
+
+export function repairPlanText({ images, count }: RepairPlan): string {
   const downloads = registryBytes(images)
   const rows = images.map((image, index) => {
     const { node = '', pod } = image.users[0] ?? {}
@@ -24,21 +33,28 @@ export function repairPlanText(images: readonly IncompleteImage[]): string {
   const total = formatSize(downloads.reduce((sum, bytes) => sum + bytes, 0))
   return [
     formatTable(['image', 'missing', 'download', 'node', 'credentials of'], rows),
-    `No node has all layers of ${counted(images.length, 'image')}. Temporary pods download ${total} from the registries.`,
+    `No node has all layers of ${countText(count)}. Temporary pods download ${total} from the registries.`,
+    ...(count.otherBuilds.length === 0
+      ? []
+      : [
+          printable(
+            `The status does not count startup images and earlier builds of a tag: ${someOf(count.otherBuilds)}.`,
+          ),
+        ]),
     ...obstacles,
   ].join('\n')
 }
 
 /** The lines for the standard output. */
 export function repairSummary(
-  { repaired, restored, failed, withoutPod }: RepairResult,
+  { repaired, repairedCount, restored, failed, withoutPod }: RepairResult,
   hadPlan: boolean,
 ): string[] {
   const from = (wanted: MissingLayer['source']) =>
     formatSize(bytesOf(restored.filter(({ source }) => source === wanted)))
   return [
     repaired > 0 &&
-      `Repaired ${counted(repaired, 'image')}, with ${from('registry')} from the registries and ${from('peers')} from peers.`,
+      `Repaired ${countText(repairedCount)}, with ${from('registry')} from the registries and ${from('peers')} from peers.`,
     !hadPlan && failed.length === 0 && 'No shared image of a pod lacks a layer.',
     withoutPod.length > 0 &&
       printable(

@@ -15,15 +15,22 @@ import type { ClusterTools } from '../tools.ts'
 import { type Agents, findAgents } from './agents.ts'
 import { runAttempt } from './attempt.ts'
 import { podEnd } from './plan/carrier-pod.ts'
+import { countImages, type ImageCount } from './plan/image-count.ts'
 import { carrierPodLabel, isSelected, nameOf, type PodImage } from './plan/pod-images.ts'
 import { type IncompleteImage, type RepairAttempt, RepairQueue } from './plan/queue.ts'
 import { listPodImages, surveyCluster } from './survey.ts'
+
+export interface RepairPlan {
+  readonly images: readonly IncompleteImage[]
+  /** Includes the incomplete images without a pod, as `status` does. */
+  readonly count: ImageCount
+}
 
 export interface RepairOptions {
   /** Empty for the images of all pods. */
   readonly images: readonly Reference[]
   readonly dryRun: boolean
-  showPlan(images: readonly IncompleteImage[]): void
+  showPlan(plan: RepairPlan): void
 }
 
 export interface UnrepairedImage {
@@ -34,7 +41,9 @@ export interface UnrepairedImage {
 }
 
 export interface RepairResult {
+  /** The number of builds. */
   readonly repaired: number
+  readonly repairedCount: ImageCount
   readonly restored: readonly MissingLayer[]
   readonly failed: readonly UnrepairedImage[]
   /** Incomplete images that were in use recently, and whose credentials no pod supplies. */
@@ -62,10 +71,9 @@ export async function repairCluster(
   const all = await listPodImages(tools)
   const isNamed = options.images.length > 0
   const selected = all.filter((image) => !isNamed || options.images.some((one) => isSelected(image, one)))
-  const [{ incomplete, skipped, unknown }, withoutPod] = await Promise.all([
-    surveyCluster(session, agents, selected),
-    isNamed ? [] : incompleteWithoutPod(tools, agents, all),
-  ])
+  const { incomplete, skipped, unknown } = await surveyCluster(session, agents, selected)
+  const listed = await listImages(tools, agents)
+  const withoutPod = isNamed ? [] : incompleteWithoutPod(listed, all)
   const failed: UnrepairedImage[] = [
     ...options.images
       .filter((one) => !all.some((image) => isSelected(image, one)))
@@ -78,23 +86,44 @@ export async function repairCluster(
       failure,
     })),
   ]
-  if (incomplete.length > 0) options.showPlan(incomplete)
-  if (options.dryRun) return { repaired: 0, restored: [], failed, withoutPod }
+  if (incomplete.length > 0)
+    options.showPlan({ images: incomplete, count: countAll(incomplete, listed, withoutPod) })
+  if (options.dryRun)
+    return { repaired: 0, repairedCount: countImages([], []), restored: [], failed, withoutPod }
   if (incomplete.length > 0) await session.confirm('Repair these images?')
   await deleteAbandonedPods(tools)
-  const result = await repairAll(session, agents, incomplete)
-  return { ...result, failed: [...failed, ...result.failed], withoutPod }
+  const { repaired, restored, failed: unrepaired } = await repairAll(session, agents, incomplete)
+  return {
+    repaired: repaired.length,
+    repairedCount: countImages(repaired, listed),
+    restored: [...restored, ...downloadedMeanwhile(repaired, restored)],
+    failed: [...failed, ...unrepaired],
+    withoutPod,
+  }
+}
+
+/** Kept copies also download the layers of public images. A repair then finds them on its node or on a peer. */
+function downloadedMeanwhile(
+  repaired: readonly IncompleteImage[],
+  restored: readonly MissingLayer[],
+): MissingLayer[] {
+  const fromRegistry = (layers: readonly MissingLayer[]) =>
+    new Map(layers.filter(({ source }) => source === 'registry').map((layer) => [layer.digest, layer]))
+  const carried = fromRegistry(restored)
+  return [...fromRegistry(repaired.flatMap(({ layers }) => layers)).values()].filter(
+    ({ digest }) => !carried.has(digest),
+  )
 }
 
 async function repairAll(session: InstallerSession, agents: Agents, images: readonly IncompleteImage[]) {
   const queue = new RepairQueue(images)
   const running = new Map<RepairAttempt, { readonly ended: Promise<void>; receivedBytes: number }>()
   const restored: MissingLayer[] = []
-  let repaired = 0
+  const repaired: IncompleteImage[] = []
 
   function showProgress(): void {
     const bytes = running.values().reduce((sum, one) => sum + one.receivedBytes, bytesOf(restored))
-    session.progress(`Images repaired: ${repaired} of ${images.length}, ${formatSize(bytes)} received`)
+    session.progress(`Builds repaired: ${repaired.length} of ${images.length}, ${formatSize(bytes)} received`)
   }
 
   async function run(attempt: RepairAttempt): Promise<void> {
@@ -109,7 +138,7 @@ async function repairAll(session: InstallerSession, agents: Agents, images: read
     running.delete(attempt)
     queue.finish(attempt, result.restored, result.failure)
     restored.push(...result.restored)
-    if (result.failure === undefined) repaired += 1
+    if (result.failure === undefined) repaired.push(attempt.image)
     showProgress()
   }
 
@@ -135,12 +164,25 @@ async function deleteAbandonedPods(tools: ClusterTools): Promise<void> {
     await tools.inNamespace(metadata.namespace ?? '').delete('pod', [metadata.name], '--wait=false')
 }
 
-async function incompleteWithoutPod(tools: ClusterTools, agents: Agents, used: readonly PodImage[]) {
+/** The images from which `status` takes its count. Empty if the node does not respond. */
+function listImages(tools: ClusterTools, agents: Agents): Promise<ImageView[]> {
   const [agent = ''] = agents.values()
-  const images: ImageView[] = await tools
+  return tools
     .starling(agent, ['images', '--output=json'])
     .then(JSON.parse)
     .catch(() => [])
+}
+
+function countAll(
+  builds: readonly IncompleteImage[],
+  listed: readonly ImageView[],
+  withoutPod: readonly string[],
+): ImageCount {
+  const { names, otherBuilds } = countImages(builds, listed)
+  return { names: [...new Set([...names, ...withoutPod])], otherBuilds }
+}
+
+function incompleteWithoutPod(images: readonly ImageView[], used: readonly PodImage[]): string[] {
   return outageReadiness(images).notReady.flatMap(({ reference, reason }) =>
     reason === 'incomplete' && !used.some((image) => isSelected(image, parseReference(reference)))
       ? reference
@@ -152,12 +194,17 @@ async function incompleteWithoutPod(tools: ClusterTools, agents: Agents, used: r
 export async function reportMissingLayers(session: InstallerSession, values: ChartValues): Promise<void> {
   const { tools, report } = session
   const survey = await Promise.all([findAgents(tools), listPodImages(tools)])
-    .then(([agents, images]) => surveyCluster(session, agents, images))
+    .then(async ([agents, images]) => {
+      const found = await surveyCluster(session, agents, images)
+      return { ...found, images, listed: found.incomplete.length > 0 ? await listImages(tools, agents) : [] }
+    })
     .catch(() => undefined)
   // Starling's own image is pulled before Starling can retain its layers. Kept copies restore them, or `status` reports why not.
   const isRestored = ({ users }: PodImage) =>
     keepsUsedImages(values) && users.some(({ pod }) => pod.metadata.labels?.[nameLabel] === 'starling')
-  const count = survey?.incomplete.filter((image) => !isRestored(image)).length ?? 0
+  const { incomplete = [], images: used = [], listed = [] } = survey ?? {}
+  const builds = incomplete.filter((image) => !isRestored(image))
+  const count = countAll(builds, listed, incompleteWithoutPod(listed, used)).names.length
   if (count > 0) {
     const images = count === 1 ? '1 image in use lacks' : `${count} images in use lack`
     const fix = usesPlainListener(values)

@@ -98,6 +98,12 @@ it('a repair continues after a refused pod, and leaves nothing behind', async (t
   )
 })
 
+it('a repair reports the layers that other downloads have brought, but none of a failed image', async (t) => {
+  const { restored, repairedCount } = await start(t, { refused: 'bank' }).repair()
+  assert.deepEqual(restored, [{ digest: fakeDigest('shop/web:1'), sizeBytes: 1, source: 'registry' }])
+  assert.deepEqual(repairedCount, { names: ['docker.io/shop/web:1'], otherBuilds: [] })
+})
+
 it("a repair uses the workload's resources, without its devices, if a LimitRange refuses the smallest", async (t) => {
   const { repaired, failed } = await start(t, { hasLimitRange: true }).repair()
   assert.deepEqual([repaired, failed], [2, []])
