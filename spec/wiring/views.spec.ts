@@ -49,9 +49,9 @@ it('both nodes list the transfer, with its source and its client', async () => {
 
 it('each node counts the bytes once, and any node sums them up', async () => {
   await becomes(async () => (await totalOf(b, 'neighbours')) + (await totalOf(b, 'here')), imageBytes)
-  // The tag's lookup has left the manifest in memory. Before that, the node has read it and the configuration for the build's platform.
+  // The tag's lookup has left the manifest in memory.
   assert.equal(await totalOf(b, 'here'), image.root.size)
-  const given = imageBytes + image.root.size + image.config.size
+  const given = imageBytes
   await becomes(() => totalOf(a, 'given'), given)
   const { nodes, ...sums } = await a.view.activity()
   assert.partialDeepStrictEqual(sums, { asked: 2, answered: 2, given })

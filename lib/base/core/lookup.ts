@@ -137,6 +137,14 @@ export interface Found extends FoundContent {
   readonly unchecked?: string
   /** The registry has just confirmed the tag with these headers, so a HEAD request needs no holder. */
   readonly head?: ManifestHead
+  /** The content itself, if this node has just read it from a holder to resolve a tag. */
+  readonly fetched?: FetchedContent
+}
+
+/** A verified manifest or configuration, and the name of the peer that has served it. */
+export interface FetchedContent {
+  readonly bytes: Uint8Array
+  readonly peer: string
 }
 
 /** This node is still downloading the blob, and streams it to a peer. */

@@ -5,6 +5,7 @@ import type { MembershipService } from '../../base/core/cluster.ts'
 import { leaveReasons } from '../../base/core/leave-reason.ts'
 import {
   type BlobName,
+  type FetchedContent,
   type Found,
   foundIn,
   hasCandidates,
@@ -41,6 +42,8 @@ export interface LookupOptions
   readonly isListing: () => boolean
   /** A miss that it returns ends the lookup, which nothing else then observes. */
   readonly intercept?: (registry: string, query: LookupQuery) => Miss | undefined
+  /** See `Found.fetched`. */
+  readonly justFetched?: (blob: BlobName) => FetchedContent | undefined
   /** Observes each lookup in a mirrored registry, and may delay it. */
   readonly beforeLookup?: (registry: string, query: LookupQuery) => Promise<void> | undefined
 }
@@ -83,7 +86,10 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const { digest, unchecked, head } = resolved
     const blob = { ...image, digest }
     if (query.fromPeer) return forPeer(blob, query, counted(findStored(blob, query), startedMs))
-    const answer = await forClient(blob, query, counted(findHolders(blob, query), startedMs))
+    const held = counted(findHolders(blob, query), startedMs)
+    const isForPull = held.found && held.source === 'holders' && !query.fromStarling && !query.anonymous
+    const fetched = isForPull ? options.justFetched?.(blob) : undefined
+    const answer = await forClient(blob, query, { ...held, ...(fetched && { fetched }) })
     if (!hasCandidates(answer)) return answer
     const isGuarded = access.guards(registry)
     return {
@@ -147,7 +153,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     held: Found | Miss,
   ): Promise<LookupAnswer> {
     const isShared = !isExcluded(blob.registry, blob.repository)
-    const isStored = held.found && held.source === 'store'
+    const isStored = held.found && (held.source === 'store' || held.fetched !== undefined)
     // An index leads to one manifest for each platform, and each of those images has its own leader.
     if (claim.isManifest) flights.beginPull(blob)
     const step = claim.isSpooled ? undefined : await selector.requested(blob, claim, isStored)

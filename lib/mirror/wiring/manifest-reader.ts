@@ -7,7 +7,7 @@ import type { CatalogService } from '../../base/core/cluster.ts'
 import type { BlobReader, ContentStore } from '../../base/core/content-store.ts'
 import type { Credentials } from '../../base/core/credentials.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import type { Candidate } from '../../base/core/lookup.ts'
+import type { BlobName, Candidate, FetchedContent } from '../../base/core/lookup.ts'
 import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
@@ -37,6 +37,10 @@ const limits = {
   stallTimeoutMs: sourcePolicy.toleratedTimeouts * defaultRegistryLimits.stallTimeoutMs,
 }
 
+/** A holder has confirmed the repository by serving the content. That holds for the pull that follows, but not for ever. */
+const justFetchedMs = 30_000
+
+const keyOf = ({ registry, repository, digest }: BlobName) => `${registry}/${repository}@${digest}`
 const ignore = () => {}
 
 export interface BlobPlace {
@@ -57,6 +61,8 @@ export interface ManifestReader {
   read(place: BlobPlace): Promise<Uint8Array | undefined>
   /** Reads from the local store, also before the catalog lists the blob. @throws if the store is unreadable */
   readLocal(digest: Digest): Promise<Uint8Array | undefined>
+  /** The content that `read` has just received from a peer under this name, so that containerd's request needs no second transfer. */
+  justFetched(blob: BlobName): FetchedContent | undefined
   close(): void
 }
 
@@ -93,9 +99,9 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
    * Caches manifests from peers, because the same image is often inspected repeatedly. The key includes the repository,
    * because a peer may refuse the same digest under another name.
    */
-  const fetched = new LRUCache<string, Uint8Array>({
+  const fetched = new LRUCache<string, FetchedContent & { readonly atMs: number }>({
     maxSize: 4 * 2 ** 20,
-    sizeCalculation: (bytes) => bytes.length + 1,
+    sizeCalculation: ({ bytes }) => bytes.length + 1,
   })
 
   async function readLocal(digest: Digest): Promise<Uint8Array | undefined> {
@@ -112,7 +118,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
     }
   }
 
-  async function readRemote(place: BlobPlace): Promise<Uint8Array | undefined> {
+  async function readRemote(place: BlobPlace): Promise<FetchedContent | undefined> {
     const { registry, digest } = place
     const holders = catalog
       .findHolders(registry, digest, 4 * maxPeers)
@@ -132,7 +138,7 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
       found.signal,
       AbortSignal.timeout(Math.round(timeoutMs + roundTrips * distanceMs)),
     ])
-    const reads: Promise<Uint8Array>[] = []
+    const reads: Promise<FetchedContent>[] = []
     for (const candidate of candidates) {
       const read = readFrom(candidate, place, signal)
       read.then(() => found.abort(), ignore)
@@ -144,7 +150,11 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
   }
 
   /** @throws Error if the holder does not serve it */
-  async function readFrom(candidate: Candidate, place: BlobPlace, signal: AbortSignal): Promise<Uint8Array> {
+  async function readFrom(
+    candidate: Candidate,
+    place: BlobPlace,
+    signal: AbortSignal,
+  ): Promise<FetchedContent> {
     const { registry, repository, digest, kind } = place
     const chunks: Uint8Array[] = []
     const { outcome } = await runTransfer(
@@ -162,21 +172,26 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
     )
     if (outcome !== 'finished') throw new Error(`${candidate.peer.name} did not serve ${digest}: ${outcome}`)
     // In the cache, a small Buffer would keep its pool of 64 KiB alive.
-    return new Uint8Array(Buffer.concat(chunks))
+    return { bytes: new Uint8Array(Buffer.concat(chunks)), peer: candidate.peer.name }
   }
 
   return {
     readLocal,
     async read(place) {
-      const { registry, repository, digest } = place
+      const { registry, digest } = place
       if (place.isRemote !== true && catalog.hasLocal(registry, digest)) {
         const bytes = await readLocal(digest).catch(() => undefined)
         if (bytes !== undefined) return bytes
       }
-      const key = `${registry}/${repository}@${digest}`
-      const known = fetched.get(key) ?? (await readRemote(place))
-      if (known !== undefined) fetched.set(key, known)
-      return known
+      const known = fetched.get(keyOf(place))
+      if (known !== undefined) return known.bytes
+      const content = await readRemote(place)
+      if (content !== undefined) fetched.set(keyOf(place), { ...content, atMs: clock.monotonicMs() })
+      return content?.bytes
+    },
+    justFetched(blob) {
+      const known = fetched.peek(keyOf(blob))
+      return known && clock.monotonicMs() - known.atMs < justFetchedMs ? known : undefined
     },
     close() {
       unsubscribe()

@@ -53,6 +53,7 @@ export async function createLookupServices(
       selector: sources.selector,
       readAhead: sources.readAhead,
       unfinished: options.unfinished,
+      justFetched: sources.manifests.justFetched,
       beforeLookup: (name, query) => retention?.requested(name, query),
       ownEndpoint: mirrorEndpoint(config.registry.listen),
       isOffline: watchOffline(options.upstream, clock, () => parts.link.downSinceMs()),

@@ -2,6 +2,7 @@ import type { Digest } from '../../../base/core/digest.ts'
 import { foundIn, hasCandidates } from '../../../base/core/lookup.ts'
 import { applicableRange, isUnchanged } from '../http/conditional.ts'
 import type { Exchange } from './exchange.ts'
+import { fromFetched } from './from-fetched.ts'
 import { fromPeers, type PeerDeps } from './from-peers.ts'
 import { fromSpool } from './from-spool.ts'
 import { fromStore, type StoreDeps } from './from-store.ts'
@@ -14,7 +15,7 @@ import type { BlobResponder } from './sources.ts'
 type BlobDeps = HeadDeps & DownloadDeps & StoreDeps & RedirectDeps & PeerDeps
 
 /** In order of preference. The last source always responds, if only with the 404 that sends containerd to the registry. */
-const sources: readonly BlobResponder<BlobDeps>[] = [fromStore, fromRedirect, fromPeers]
+const sources: readonly BlobResponder<BlobDeps>[] = [fromStore, fromFetched, fromRedirect, fromPeers]
 
 /** `GET|HEAD /v2/<name>/blobs/<digest>` (OCI distribution specification, "Pulling blobs"). */
 export async function serveBlob(

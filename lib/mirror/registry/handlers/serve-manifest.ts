@@ -12,6 +12,7 @@ import { runTransfer } from '../transfer/transfer.ts'
 import type { TransferDeps } from '../transfer/transfer-job.ts'
 import type { Exchange } from './exchange.ts'
 import { followFlight } from './follow-flight.ts'
+import { takeFetched } from './from-fetched.ts'
 import { fromLocalStore, fromPeersReason, peerNames, sharesOf, transferFailure } from './reasons.ts'
 import { type DownloadDeps, isCommitted } from './serve-partial-blob.ts'
 import type { Needs } from './services.ts'
@@ -87,7 +88,8 @@ async function findManifest(
   const here = isDownloading && (await isCommitted(exchange, services, found.digest))
   const local = await readLocal(exchange, services, here ? { ...found, source: 'store' } : found)
   if (local === 'answered') return undefined
-  const bytes = local ?? (await readFromPeers(exchange, services, name, found))
+  const bytes =
+    local ?? takeFetched(exchange, found) ?? (await readFromPeers(exchange, services, name, found))
   if (bytes === undefined) return undefined
   const parsed = parseManifest(bytes)
   if (parsed === undefined) {
