@@ -184,16 +184,19 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       return build
     }
 
-    it("four refused secrets cost Starling's checks once", async () => {
+    it("four refused secrets cost Starling's checks once", async (test) => {
       const names = ['expired', 'foreign', 'expired-2', 'foreign-2', 'valid'] as const
       const build = await hasRun('team/five', ...names)
       front.rules.set('team/five', { ...bearer, admits: 'valid', latencyMs: 300 })
-      // The node that holds the image requests it no more in the background.
-      front.ownRequests.clear()
-      assert.deepEqual(await run(0, 'team/five', ...names), { build, backOffs: 0 })
-      // Each check takes three requests. The first attempt has one for an outage, which a peer repeats, and one for the cause.
-      const requests = front.ownRequests.get('team/five') ?? 0
-      assert.ok(requests <= 2 + 3 * 3, `${requests} requests`)
+      async function requestsFor(...some: SecretName[]): Promise<number> {
+        front.ownRequests.clear()
+        assert.deepEqual(await run(0, 'team/five', ...some), { build, backOffs: 0 })
+        await elapse(3000, "the pause between two pods, in which Starling's checks end")
+        return front.ownRequests.get('team/five') ?? 0
+      }
+      const [two, five] = [await requestsFor('expired', 'valid'), await requestsFor(...names)]
+      test.diagnostic(`${two} requests with two secrets, and ${five} with five`)
+      assert.ok(five <= two, `${five} > ${two}`)
     })
 
     it('a private image starts if its registry responds 503 and a web site follows it, but not after a refusal', async () => {

@@ -168,6 +168,9 @@ function situationOf(
 ): EndpointSituation {
   if (attempts.every(hasResponse)) return 'responded'
   if (own.state === 'served') return situationIfServed(attempts, isOverdue)
+  // Containerd reaches a page only if the slow host before it fails.
+  const beforePage = attempts.slice(0, attempts.findIndex(({ response }) => response?.page) + 1)
+  if (beforePage.some((one) => isPending(one, isOverdue))) return 'awaits-response'
   if (responses.some((one) => mayServe(one) || mayServeContainerd(one))) return 'responded'
   const open = attempts.filter(isOpen)
   const reached = open.filter(respondsToContainerd)

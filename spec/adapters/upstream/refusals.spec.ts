@@ -3,6 +3,7 @@ import { it } from 'node:test'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import { RegistryPages } from '../../../lib/mirror/tags/registry-pages.ts'
 import { WithdrawnTags } from '../../../lib/mirror/tags/withdrawn-tags.ts'
+import { elapse } from '../../support/elapse.ts'
 import { digest, forPull, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
 
 const sends =
@@ -94,3 +95,14 @@ for (const [title, registry, hasLogin] of [
     const result = await check({ ...forPull, stopsAtLogin: true, findsPages: true })
     assert.equal('isPageProbed' in result, !hasLogin)
   })
+
+it('waits for a slow registry before the web site behind it counts', async (t) => {
+  const results = [status(503), serves].map(async (respond) => {
+    const slow: Respond = (...exchange) =>
+      void elapse(1_200, "the registry's latency").then(() => respond(...exchange))
+    const { check, containerd } = await setUp(t, [slow, sends(200, 'text/html')])
+    containerd.push('failed', 'page')
+    return check()
+  })
+  assert.partialDeepStrictEqual(await Promise.all(results), [{ isPageProbed: true }, { state: 'served' }])
+})

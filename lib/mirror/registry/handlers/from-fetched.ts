@@ -7,11 +7,14 @@ import type { Exchange } from './exchange.ts'
 import type { BlobRequest } from './sources.ts'
 
 /** Returns the content that the lookup has brought, and reports its peer as the source. Content that a peer may not serve is skipped. */
-export function takeFetched(exchange: Exchange, { fetched }: Found): Uint8Array | undefined {
+export function takeFetched(exchange: Exchange, { fetched, holders }: Found): Uint8Array | undefined {
   if (fetched === undefined || hasExternalUrls(fetched.bytes)) return undefined
   const { bytes, peer } = fetched
   exchange.source = 'peer'
-  exchange.reason = { code: 'peer', text: `from ${peer}, which has served it for the tag's lookup` }
+  exchange.reason = {
+    code: 'peer',
+    text: `from ${peer} (1 of ${holders} ${holders === 1 ? 'holder' : 'holders'})`,
+  }
   exchange.peers = [peer]
   exchange.shares = [{ peer, bytes: bytes.length }]
   return bytes
