@@ -16,6 +16,7 @@ import {
   type RegistryControl,
   requeued,
 } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
 import { joinFlight, type LookupFlights } from '../flights/lookup.ts'
 import { observePull } from '../tags/observed-pulls.ts'
 import { createReferences, type ReferencesOptions, type TagServices } from '../tags/references.ts'
@@ -25,6 +26,8 @@ import type { ReadAhead } from './read-ahead.ts'
 import { createRegistryNames, type RegistryNamesOptions } from './registry-names.ts'
 import { fallingBack, type SourceSelector } from './source-selector.ts'
 import { type UnfinishedOptions, withUnfinished } from './unfinished.ts'
+
+const maxRepositories = 256
 
 type DownloadClaim = NonNullable<LookupQuery['claim']>
 
@@ -43,7 +46,7 @@ export interface LookupOptions
   /** A miss that it returns ends the lookup, which nothing else then observes. */
   readonly intercept?: (registry: string, query: LookupQuery) => Miss | undefined
   /** See `Found.fetched`. */
-  readonly justFetched?: (blob: BlobName) => FetchedContent | undefined
+  readonly justFetched?: (blob: BlobName, sinceMs: number) => FetchedContent | undefined
   /** Observes each lookup in a mirrored registry, and may delay it. */
   readonly beforeLookup?: (registry: string, query: LookupQuery) => Promise<void> | undefined
 }
@@ -53,6 +56,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   const { catalog, access, selector, flights, readAhead, clock, metrics } = options
   const { registryOfQuery, list } = createRegistryNames(options)
   const { begin, isExcluded } = createReferences(options)
+  /** When a local client has last requested a tag of each repository. */
+  const tagRequests = createLru<string, number>(maxRepositories)
   const lookUpForNewNode = createBootLookup(options)
 
   async function lookup(asked: LookupQuery): Promise<LookupAnswer> {
@@ -73,6 +78,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
 
   async function lookupIn(registry: string, asked: LookupQuery): Promise<LookupAnswer> {
     const image = { registry, repository: asked.target.repository }
+    const path = `${registry}/${image.repository}`
+    const isForPull = !asked.fromPeer && !asked.fromStarling && !asked.anonymous
+    if (isForPull && asked.target.kind === 'tag') tagRequests.set(path, clock.monotonicMs())
     const reference = begin(registry, asked)
     const declined = await reference.leftToUpstream()
     const isListedLayer = declined === undefined && (await access.isListedLayer(registry, asked))
@@ -87,8 +95,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     const blob = { ...image, digest }
     if (query.fromPeer) return forPeer(blob, query, counted(findStored(blob, query), startedMs))
     const held = counted(findHolders(blob, query), startedMs)
-    const isForPull = held.found && held.source === 'holders' && !query.fromStarling && !query.anonymous
-    const fetched = isForPull ? options.justFetched?.(blob) : undefined
+    const isRemote = isForPull && held.found && held.source === 'holders'
+    const fetched = isRemote ? options.justFetched?.(blob, tagRequests.get(path) ?? Infinity) : undefined
     const answer = await forClient(blob, query, { ...held, ...(fetched && { fetched }) })
     if (!hasCandidates(answer)) return answer
     const isGuarded = access.guards(registry)

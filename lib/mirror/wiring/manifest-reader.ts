@@ -61,8 +61,8 @@ export interface ManifestReader {
   read(place: BlobPlace): Promise<Uint8Array | undefined>
   /** Reads from the local store, also before the catalog lists the blob. @throws if the store is unreadable */
   readLocal(digest: Digest): Promise<Uint8Array | undefined>
-  /** The content that `read` has just received from a peer under this name, so that containerd's request needs no second transfer. */
-  justFetched(blob: BlobName): FetchedContent | undefined
+  /** The content that `read` has received from a peer under this name since a pull began, so that containerd's request needs no second transfer. */
+  justFetched(blob: BlobName, sinceMs: number): FetchedContent | undefined
   close(): void
 }
 
@@ -189,9 +189,9 @@ export function createManifestReader(options: ManifestReaderOptions): ManifestRe
       if (content !== undefined) fetched.set(keyOf(place), { ...content, atMs: clock.monotonicMs() })
       return content?.bytes
     },
-    justFetched(blob) {
+    justFetched(blob, sinceMs) {
       const known = fetched.peek(keyOf(blob))
-      return known && clock.monotonicMs() - known.atMs < justFetchedMs ? known : undefined
+      return known && known.atMs >= Math.max(sinceMs, clock.monotonicMs() - justFetchedMs) ? known : undefined
     },
     close() {
       unsubscribe()
