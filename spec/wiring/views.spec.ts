@@ -14,10 +14,12 @@ import { starling, type TestNode, waits } from './harness/node.ts'
 
 const cluster = await createCluster()
 const a = await cluster.start('a')
-const b = await cluster.start('b')
 const layers = [{ sizeBytes: 5000 }, { sizeBytes: 300_000 }]
 const image = await cluster.seed(a, undefined, { layers })
 const imageBytes = image.blobs.values().reduce((sum, { descriptor }) => sum + descriptor.size, 0)
+// A query by name would make this node read the manifest before the pull.
+const b = await cluster.start('b')
+await eventually(() => b.view.where(image.layer).holders.length > 0, waits)
 await b.pull(image)
 
 async function totalOf(node: TestNode, what: 'here' | 'neighbours' | 'given' | 'requests' | 'misses') {
