@@ -185,16 +185,17 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
     }
 
     it("four refused secrets cost Starling's checks once", async (test) => {
-      const names = ['expired', 'foreign', 'expired-2', 'foreign-2', 'valid'] as const
-      const build = await hasRun('team/five', ...names)
-      front.rules.set('team/five', { ...bearer, admits: 'valid', latencyMs: 300 })
-      async function requestsFor(...some: SecretName[]): Promise<number> {
+      async function requestsFor(...names: SecretName[]): Promise<number> {
+        const repository = `team/secrets-${names.length}`
+        const build = await hasRun(repository, ...names)
+        front.rules.set(repository, { ...bearer, admits: 'valid', latencyMs: 300 })
         front.ownRequests.clear()
-        assert.deepEqual(await run(0, 'team/five', ...some), { build, backOffs: 0 })
-        await elapse(3000, "the pause between two pods, in which Starling's checks end")
-        return front.ownRequests.get('team/five') ?? 0
+        assert.deepEqual(await run(0, repository, ...names), { build, backOffs: 0 })
+        await elapse(3000, "the end of Starling's checks")
+        return front.ownRequests.get(repository) ?? 0
       }
-      const [two, five] = [await requestsFor('expired', 'valid'), await requestsFor(...names)]
+      const two = await requestsFor('expired', 'valid')
+      const five = await requestsFor('expired', 'foreign', 'expired-2', 'foreign-2', 'valid')
       test.diagnostic(`${two} requests with two secrets, and ${five} with five`)
       assert.ok(five <= two, `${five} > ${two}`)
     })
