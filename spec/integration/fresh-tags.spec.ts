@@ -148,7 +148,7 @@ describe('with resolveTags: fresh', { skip: skipLab }, () => {
         ['cluster', 'outage'],
       )
       // The registry's state is cached for two seconds, so it may still be the proxy's earlier response.
-      assert.match(stdout, /REGISTRY_UNREACHABLE.*\n +upstream\.test:5000 .* (403|503)$/m)
+      assert.match(stdout, /REGISTRY_UNREACHABLE.* upstream\.test:5000 .*\n +.* (403|503)$/m)
       assert.match(
         stdout,
         /all registries: resolved by the registry, or by the cluster while the registry is unreachable/,

@@ -43,6 +43,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
   let cluster: KubeCluster
   let shell: Shell
   let [first, second, third] = [] as unknown as [KubeMachine, KubeMachine, KubeMachine]
+  let otherViewer: KubeMachine | undefined
   const kubectl = (...args: string[]) => cluster.control.kubectl(...args)
   const starling = async (command: string) =>
     JSON.parse(await shell(`kubectl starling ${command} --output json || true`))
@@ -126,7 +127,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
       )
       assert.deepEqual([counts, failingPods(causes)], [expected, pods.toSorted()])
       check?.(causes)
-      assert.deepEqual(await causesOn(second), causes)
+      assert.deepEqual(await causesOn(otherViewer ?? second), causes)
       return causes
     }, waiting)
     const status = await shell('kubectl starling status --cluster || true')
@@ -235,7 +236,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
     const pod = await deploy('shop', 'checkout', second, api.replace(/1$/, 'l'))
     const causes = await shows('tag', ['PULL_FAILING 1'], [pod])
     assert.match(fixOf(causes), /^Correct/)
-    assert.match(causes[0]?.failures[0]?.reason ?? '', /tags 1$/)
+    assert.match(causes[0]?.failures[0]?.reason ?? '', /tag 1$/)
     await kubectl('set', 'image', 'deployment/checkout', `c0=${api}`, '-n', 'shop')
     await clears(test)
     await isAvailable('shop', 'checkout')
@@ -333,20 +334,22 @@ describe('the views of a cluster during an incident', { skip }, () => {
   })
 
   it('a dead node appears as an incident with its pods, and ends when it is started or deleted', async (test) => {
-    const pod = await deploy('shop', 'payments', third, web)
+    // The third machine's content is in memory, so it would not survive the power loss.
+    otherViewer = third
+    const pod = await deploy('shop', 'payments', second, web)
     await isAvailable('shop', 'payments')
-    await third.halt()
+    await second.halt()
     const [cause] = await shows('node', ['NODE_MISSING 0'], [], ([found]) => {
       assert.ok(found?.pods?.includes(pod))
-      assert.match(found?.fixes.join() ?? '', new RegExp(`kubectl delete node ${third.name}`))
+      assert.match(found?.fixes.join() ?? '', new RegExp(`kubectl delete node ${second.name}`))
     })
-    assert.ok(cause?.title.includes(third.name))
+    assert.ok(cause?.title.includes(second.name))
     assert.match(await shell('kubectl starling status --cluster || true'), /^incident: +1 node/m)
-    await third.boot()
+    await second.boot()
     await clears(test)
-    await third.halt()
+    await second.halt()
     await eventually(async () => (await causesOn(first))[0]?.code === 'NODE_MISSING', waiting)
-    await kubectl('delete', 'node', third.name)
+    await kubectl('delete', 'node', second.name)
     // Kubernetes takes up to a minute to delete the pods of a deleted Node.
     await clears(test, 2 * minuteMs)
   })

@@ -153,7 +153,9 @@ function ofRejection(
       reason: `${host} has deleted the image, or ${refusal}`,
       fix: `push the image again if the registry lacks it, or else ${renew}${thenRetry()}${otherwise("to start it from the cluster's copy instead")}`,
     }
-  const tags = repository?.tags.length ? `; the cluster has only the tags ${someOf(repository.tags)}` : ''
+  const tags = repository?.tags.length
+    ? `; the cluster has only the ${repository.tags.length === 1 ? 'tag' : 'tags'} ${someOf(repository.tags)}`
+    : ''
   return {
     reason: `${host} has no such image, or ${refusal}${tags}`,
     fix: `correct the image's name or tag, or push the image; if it exists, ${renew}`,
