@@ -238,7 +238,9 @@ describe('thirty private applications that ran before the installation, on nodes
       `kubectl starling repair ${names.join(' ')} ${host}/shop/unused:1`,
     )
     test.diagnostic(output)
-    const failures = [...output.matchAll(/cannot repair (\S+?):? .*\[(\w+)\]\n.*content fetch/g)]
+    const failures = [
+      ...output.matchAll(/cannot repair (\S+?):? .*\[(\w+)\]\n.*--address \S+ .*content fetch/g),
+    ]
     assert.deepEqual(Object.fromEntries(failures.map(([, name, code]) => [name, code])), {
       [`${host}/shop/unused:1`]: 'NO_POD',
       [app(0).reference]: 'REGISTRY_REFUSED',

@@ -217,8 +217,12 @@ function addRepair(program: Command, context: CliContext): void {
         })
         session.progress('')
         for (const line of repairSummary(result, hadPlan)) session.report(line)
-        for (const line of result.failed.flatMap(unrepairedLines)) context.note(line)
-        if (result.failed.length > 0) context.setExitCode(1)
+        if (result.failed.length === 0) return
+        const { findAgent } = await import('../../cluster-installer/release.ts')
+        const agent = await findAgent(session.tools).catch(() => undefined)
+        const socket = agent?.metadata.annotations?.['starling/pin-socket']
+        for (const line of result.failed.flatMap((one) => unrepairedLines(one, socket))) context.note(line)
+        context.setExitCode(1)
       })
     })
 }

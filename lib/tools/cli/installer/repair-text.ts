@@ -64,7 +64,10 @@ export function repairSummary(
 }
 
 /** The cause, and the command that restores the layers without a pod. */
-export function unrepairedLines({ name, failure: { code, detail }, attempt }: UnrepairedImage): string[] {
+export function unrepairedLines(
+  { name, failure: { code, detail }, attempt }: UnrepairedImage,
+  socket: string | undefined,
+): string[] {
   const { node, pod } = attempt?.user ?? {}
   const place = pod ? ` in the namespace ${pod.metadata.namespace} on ${node}` : ''
   const isManual = !['NOT_SHARED', 'NOT_RETAINED', 'NO_SPACE'].includes(code)
@@ -72,7 +75,7 @@ export function unrepairedLines({ name, failure: { code, detail }, attempt }: Un
     `starling: cannot repair ${name}${place}: ${detail} [${code}]`,
     ...(isManual
       ? [
-          `  to repair it manually, run on ${node ?? 'a node that has it'}: ${fetchCommand(attempt?.image.build ?? name)}`,
+          `  to repair it manually, run on ${node ?? 'a node that has it'}: ${fetchCommand(attempt?.image.build ?? name, socket)}`,
         ]
       : []),
   ].map(printable)
