@@ -247,10 +247,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     for (const failure of [blocking, refusingTokens, emptied]) {
       route(failure)
       // A refusal may concern only one of the pod's secrets, so it can cost one back-off.
-      await pull(second, name).catch(async () => {
-        await elapse(10_000, "the kubelet's back-off")
-        await pull(second, name)
-      })
+      await pull(second, name).catch(() => elapse(10_000, 'the back-off').then(() => pull(second, name)))
       assert.equal(await outlook(third, name), 'public')
     }
   })

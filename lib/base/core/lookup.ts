@@ -1,6 +1,7 @@
 import type { BootKeyKind } from './boot-entry.ts'
 import type { Digest } from './digest.ts'
 import type { LeaveReason } from './leave-reason.ts'
+import type { FetchedContent } from './manifest.ts'
 import type { PeerId } from './peer-id.ts'
 import type { Platform } from './platform.ts'
 import type { GeneratedContent } from './repair.ts'
@@ -139,12 +140,6 @@ export interface Found extends FoundContent {
   readonly head?: ManifestHead
   /** The content itself, if this node has just read it from a holder to resolve a tag. */
   readonly fetched?: FetchedContent
-}
-
-/** A verified manifest or configuration, and the name of the peer that has served it. */
-export interface FetchedContent {
-  readonly bytes: Uint8Array
-  readonly peer: string
 }
 
 /** This node is still downloading the blob, and streams it to a peer. */

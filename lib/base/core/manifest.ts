@@ -48,3 +48,9 @@ export function parseManifest(bytes: Uint8Array): ParsedManifest | undefined {
   }
   return undefined
 }
+
+/** A verified manifest or configuration, and the name of the peer that has served it. */
+export interface FetchedContent {
+  readonly bytes: Uint8Array
+  readonly peer: string
+}

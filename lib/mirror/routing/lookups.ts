@@ -5,7 +5,6 @@ import type { MembershipService } from '../../base/core/cluster.ts'
 import { leaveReasons } from '../../base/core/leave-reason.ts'
 import {
   type BlobName,
-  type FetchedContent,
   type Found,
   foundIn,
   hasCandidates,
@@ -17,6 +16,7 @@ import {
   requeued,
 } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
+import type { FetchedContent } from '../../base/core/manifest.ts'
 import { joinFlight, type LookupFlights } from '../flights/lookup.ts'
 import { observePull } from '../tags/observed-pulls.ts'
 import { createReferences, type ReferencesOptions, type TagServices } from '../tags/references.ts'
