@@ -60,9 +60,20 @@ export function operatorText(generated: string, defaultUrl: string): OperatorTex
 
 /** Without Starling, `>>` would have created the file. Text that begins with a table extends the inherited settings instead. */
 function createdByAppending(generated: string): string | undefined {
-  const text = beforeOf(generated) === 'file' ? undefined : appendedTo(generated)
+  const text = beforeOf(generated) === 'file' ? undefined : (appendedTo(generated) ?? secondFileIn(generated))
   const first = linesOf(text ?? '').find((line) => !isComment(line))
   return first === undefined || headerPath(first) !== undefined ? undefined : text
+}
+
+/**
+ * After a further edit, the checksum no longer shows where the generated lines end, but the end table does. The text below it counts
+ * as a file of its own only if it is valid alone, and cannot extend the lines above.
+ */
+function secondFileIn(generated: string): string | undefined {
+  const lines = linesOf(generated)
+  const end = lines.findIndex((line) => headerPath(line)?.[0] === endTable)
+  const text = textOf(lines.slice(end + 1))
+  return end >= 0 && parseToml(generated) === undefined && parseToml(text) !== undefined ? text : undefined
 }
 
 /**

@@ -97,6 +97,16 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
     { do: 'link the file', from: '_default', in: 'b.test' },
     update,
   ],
+  'a complete file is appended, and sed then also changes the inherited lines': [
+    { ...cache, in: '_default' },
+    mirrorAll,
+    update,
+    { do: 'change registries.yaml', to: 'a with credentials' },
+    update,
+    { do: 'create by appending', in: 'a.test' },
+    { do: 'change the address', in: 'a.test' },
+    update,
+  ],
   'two nodes start together': [cache, mirrorAll, { do: 'update on both nodes at once' }],
   'a second node replaces a linked file just before its backup': [
     cache,
