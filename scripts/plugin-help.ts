@@ -106,7 +106,9 @@ function passedOnHelp(command: Command): string {
   if (!command.options.some(({ long }) => long === '--node'))
     command.option('--node <name>', 'node on which to run (default: any)')
   command.option('-n, --namespace <name>', "Starling's namespace", 'starling')
+  // Without `--node`, the plugin prints the status of the cluster, which has other fields.
   return helpOf(command)
+    .replace('status --output json', 'status --node node-1 --output json')
     .replaceAll(/ --(?:config node\.yaml|helper-image IMAGE)\b/g, '')
     .replaceAll(/(?<=^Usage: |^ {2}|\$ |\| )starling /gm, 'kubectl starling ')
 }

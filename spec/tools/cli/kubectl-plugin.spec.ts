@@ -16,15 +16,17 @@ async function withPod(test: TestContext, starling: string) {
   return kubectl
 }
 
-/** Runs a copy of the script, without the clone. Its kubectl lists these namespaces with Starling, and no other object. */
-async function alone(test: TestContext, namespaces = '') {
+/**
+ * Runs a copy of the script, without the clone. Its kubectl lists these namespaces with Starling, and no other object.
+ * @param denied a resource that the account may not list
+ */
+async function alone(test: TestContext, namespaces = '', denied = 'nothing') {
   const folder = await tempFolder('plugin')
   test.after(() => folder[Symbol.asyncDispose]())
   const [script, kubectl] = [join(folder.path, 'kubectl-starling'), join(folder.path, 'kubectl')]
   await copyFile(pluginFile, script)
-  await writeFile(kubectl, `#!/bin/sh\ncase $* in *--all-namespaces*) echo ${namespaces} ;; esac`, {
-    mode: 0o755,
-  })
+  const cases = `*' ${denied} '*) exit 1 ;; *--all-namespaces*) echo ${namespaces} ;;`
+  await writeFile(kubectl, `#!/bin/sh\ncase $* in ${cases} esac`, { mode: 0o755 })
   const env = { PATH: `${folder.path}:/usr/bin:/bin` }
   return (line: string) => runToEnd(script, line.split(' '), { env })
 }
@@ -76,6 +78,18 @@ describe("the plugin's script alone", () => {
       assert.equal(code, 3)
       assert.match(stderr, step)
     }
+  })
+
+  it('advises no installation to an account that may not list DaemonSets', async (test) => {
+    const plugin = await alone(test, '', 'daemonsets')
+    const { code, stderr } = await plugin('peers --node typo')
+    assert.equal(code, 3)
+    assert.doesNotMatch(stderr, /kubectl starling install/)
+  })
+
+  it('reads the field problemDetails only from the status of one node in its examples', async (test) => {
+    const { stdout } = await (await alone(test))('status --help')
+    assert.match(stdout, /status --node \S+ .*\.problemDetails/)
   })
 })
 
