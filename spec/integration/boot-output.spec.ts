@@ -122,6 +122,22 @@ for (const release of await containerdReleases())
       }
     })
 
+    it("adds no entry that may hide Docker's directory, if the cluster's other nodes lack that directory", async (t) => {
+      const dockerDir = '/etc/docker/certs.d'
+      const addsEntry = async (dirs: readonly string[], file = 'harbor.test/ca.crt') => {
+        const machine = await bootMachine(t, { [`${dockerDir}/${file}`]: '' })
+        const section = '[plugins."io.containerd.grpc.v1.cri".registry]'
+        const setting = `config_path = "${dirs.map(machine.at).join(':')}"`
+        await machine.write(configFile, ['version = 2', section, setting].join('\n'))
+        await machine.boot({}, path)
+        return existsSync(machine.at(`${certsDir}/_default`))
+      }
+      assert.equal(await addsEntry([certsDir, dockerDir]), false)
+      assert.equal(await addsEntry([]), false)
+      assert.equal(await addsEntry([certsDir]), true)
+      assert.equal(await addsEntry([certsDir, dockerDir], 'README'), true)
+    })
+
     for (const version of major < 2 ? ([2] as const) : ([2, 3] as const))
       it(`keeps its layers and both directories with the version ${version} file of EKS`, async (t) => {
         const before = containerdConfig(eksLayout(version), 'pause')

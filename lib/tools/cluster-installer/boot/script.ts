@@ -2,7 +2,9 @@
 //
 // The entry goes into `_default` alone. A directory for one registry would hide a `_default` that another tool writes later.
 
+import { plainFile } from '../../../adapters/containerd-config/containerd-files.ts'
 import { bootKeyName } from '../../../adapters/hosts-toml/boot-hosts.ts'
+import { dockerPaths } from '../../../adapters/hosts-toml/docker-daemon.ts'
 import { isK3sCertsDir } from '../../../adapters/hosts-toml/k3s-rules.ts'
 import { shellWord } from '../../../base/core/advice.ts'
 import { bootPath, bootUrl } from '../../../base/core/boot-entry.ts'
@@ -61,11 +63,28 @@ update() {
 }`
 
 /**
+ * A new node can have registries in Docker's directory although the cluster's other nodes have none. A `_default` would hide them, unless
+ * containerd confirms that it does not search that directory. An empty `config_path` confirms nothing, because its default can include it.
+ */
+const unlessDockerIsHidden = (certsDir: string) => `
+  for other in ${dockerPaths.certsDir}/*/; do
+    [ -d "$other" ] || continue
+    case $(containerd --config ${plainFile} config dump 2>/dev/null | grep ' config_path') in
+      *${dockerPaths.certsDir}*) ;;
+      *${shellWord(certsDir)}*) break ;;
+    esac
+    note "the boot entry could hide $other, so all registries bypass it; install Starling with containerd.dockerCerts=true"
+    return
+  done`
+
+/**
  * Containerd takes the first directory of `config_path` that has the registry or a `_default`, so the entry belongs in the last one that is in
  * use. The new directory appears complete, because a missing key file would fail every pull.
  */
 function addToCertsDir({ address, certsDir, dockerDir }: BootScriptOptions): string {
   const dirs = [certsDir, dockerDir ?? []].flat().map(shellWord)
+  const mayHideDocker =
+    dockerDir === undefined && certsDir !== dockerPaths.certsDir && !isK3sCertsDir(certsDir)
   return `add_to_hosts() {
   set -- ${dirs.join(' ')}
   target=$1
@@ -85,7 +104,7 @@ function addToCertsDir({ address, certsDir, dockerDir }: BootScriptOptions): str
       target=$dir
       note "$(basename "$other") has settings in $dir, so it bypasses the boot entry"
     done
-  done
+  done${mayHideDocker ? unlessDockerIsHidden(certsDir) : ''}
   new=$target/.starling.boot
   rm -rf "$new" && (umask ${isK3sCertsDir(certsDir) ? '077' : '022'} && mkdir -p "$new") && put_key "$new" &&
     cat >"$new/hosts.toml" <<'END' && mv "$new" "$target/_default" && return
