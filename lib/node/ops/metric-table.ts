@@ -144,7 +144,13 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
     [1e-6, 2e-6, 5e-6, 1e-5, 2e-5, 5e-5, 1e-4, 1e-3, 1e-2],
   ),
   starling_lookups_total: counter('Catalog lookups', 'result'),
-  starling_requests_total: counter('Requests to the registry API', 'method', 'status', 'source', 'from'),
+  starling_requests_total: counter(
+    'Requests to the registry API; the label from is client, peer or boot',
+    'method',
+    'status',
+    'source',
+    'from',
+  ),
   starling_request_bytes_total: counter('Bytes sent by the registry API', 'source'),
   starling_request_duration_seconds: histogram(
     'Duration of registry API requests',
