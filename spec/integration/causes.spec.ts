@@ -194,7 +194,7 @@ describe('status and check', { concurrency: 3 }, () => {
       // By then the peer has dialed again. The kernel accepts that connection, and resets it at the kill.
       await elapse(12_000, 'the freeze')
       await killed.kill()
-      const problems = await problemsWith(left, /^PEER_DOWN node-2 .*start it/)
+      const problems = await problemsWith(left, /^PEER_DOWN node-2 .*start Starling/)
       assert.doesNotMatch(problems.join('\n'), /^PEER_PSK_MISMATCH/m)
     })
   })

@@ -170,12 +170,19 @@ interface Reporter {
 /** Versions up to 0.11.0 do not mark a message's own fix, so the general one might contradict it. */
 const marksFixes = (version: string) => !/^0\.(?:\d|1[01])\./.test(version)
 
+/**
+ * Version 0.13.0 does not mark where the cause of a failing pull begins. Its message first lists the images, which differ between
+ * nodes, so the views could not group the nodes by their cause.
+ */
+function causeIndexOf({ message, causeIndex, images }: Occurrence): number {
+  if (causeIndex !== undefined) return causeIndex
+  return (images && /^containerd cannot pull .*?: /.exec(message)?.[0].length) ?? 0
+}
+
 /** The summary, cause and fix of an occurrence. A newer node may report a code that this version does not define. */
-export function findingOf(
-  code: string,
-  { message, causeIndex = 0, fixIndex }: Occurrence,
-  generalFix: string,
-) {
+export function findingOf(code: string, occurrence: Occurrence, generalFix: string) {
+  const { message, fixIndex } = occurrence
+  const causeIndex = causeIndexOf(occurrence)
   return {
     summary: causeIndex
       ? message.slice(0, causeIndex - causeSeparator.length)

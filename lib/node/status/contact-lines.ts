@@ -207,7 +207,7 @@ function silenceOf({ state, record: { name } }: Member, isRefused: boolean): [st
   if (isRefused)
     return [
       'its machine is up, but Starling is not running there',
-      advice.either({ pod: `check ${log}`, host: 'start it' }),
+      advice.either({ pod: `check ${log}`, host: 'start Starling on that machine' }),
     ]
   return [
     'its machine is off or cut off from the network',

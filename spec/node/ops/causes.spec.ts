@@ -39,6 +39,21 @@ describe('an outage', () => {
     assert.ok(text.indexOf('REGISTRY_UNREACHABLE') < text.indexOf('saved:'))
   })
 
+  it('has one failure for each reason, also from nodes of 0.13.0, which send no summary', () => {
+    const cause = 'no node has the image'
+    const reports = ['r.test:5000/a:1', 'r.test:5000/b:1', 'r.test:5000/c:1'].map((image, index) => {
+      const summary = `containerd cannot pull ${image}`
+      const finding = index === 0 ? { summary, cause } : `${summary}: ${cause}`
+      return inDatagram(loadWith([{ ...problem('PULL_FAILING', finding, 'wait'), images: [image] }]))
+    })
+    assert.deepEqual(
+      causes(clusterWith(reports)).flatMap(({ failures }) =>
+        failures.map(({ reason, nodes }) => [reason, nodes.length]),
+      ),
+      [[cause, 3]],
+    )
+  })
+
   it('suggests a proxy only until containerd has failed on any node', () => {
     const { health } = outageLoad([])
     const reports = [false, true].map((failsForContainerd) =>

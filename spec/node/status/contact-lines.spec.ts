@@ -61,7 +61,7 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
         connectionFailures: [failure({ host: '10.0.0.1' })],
         lastSeenAgoMs: () => 350_000,
       },
-      [/^PEER_DOWN a .*21:04:10 UTC.*start it$/],
+      [/^PEER_DOWN a .*21:04:10 UTC.*start Starling/],
     ],
     [
       'report a node that has been dead for hours',
