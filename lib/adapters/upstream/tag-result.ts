@@ -127,6 +127,8 @@ interface EndpointFindings {
 const pullResults = {
   /** Every host has responded to Starling, or one may serve containerd with its credentials. */
   responded: ({ own }) => own,
+  /** A later host sends a page, but the host before it may work for containerd, and refuse only some credentials. */
+  'unproven-page': ({ own }) => ({ ...own, hasLogin: true }),
   /** A response to Starling would spare containerd the request, and the wait for any silent host. */
   'awaits-response': () => undefined,
   /** Every host has failed for Starling, but one responds to containerd. */
@@ -152,6 +154,11 @@ type EndpointSituation = keyof typeof pullResults
 const isPending = ({ response, finding, isStalled }: Attempt, isOverdue: boolean) =>
   response === undefined && finding !== 'silent' && !(isOverdue && isStalled)
 const respondsToContainerd = ({ finding }: Attempt) => finding === 'responded'
+/** Containerd's retries of a quick 5xx can look like a timeout too. */
+const isProbing = (one: Attempt) =>
+  one.finding === undefined || (one.finding === 'timeout' && !hasResponse(one))
+const mayWork = (one: Attempt) =>
+  respondsToContainerd(one) || (one.finding === 'unknown' && isUnresponsive(one))
 
 /** The last host serves the tag. Containerd would pass on to it after one timeout at each earlier host. */
 function situationIfServed(attempts: readonly Attempt[], isOverdue: boolean): EndpointSituation {
@@ -171,6 +178,9 @@ function situationOf(
   // Containerd reaches a page only if the slow host before it fails.
   const beforePage = attempts.slice(0, attempts.findIndex(({ response }) => response?.page) + 1)
   if (beforePage.some((one) => isPending(one, isOverdue))) return 'awaits-response'
+  const unheard = beforePage.filter((one) => !hasResponse(one))
+  if (unheard.some(mayWork)) return 'unproven-page'
+  if (unheard.some(isProbing)) return 'awaits-probe'
   if (responses.some((one) => mayServe(one) || mayServeContainerd(one))) return 'responded'
   const open = attempts.filter(isOpen)
   const reached = open.filter(respondsToContainerd)
@@ -180,9 +190,6 @@ function situationOf(
   if (reached.length > 0)
     return own.state === 'down' && responses.length === attempts.length ? 'lacks-route' : 'late'
   if (unprobed.length > 0) return unprobed.some(isUnresponsive) ? 'late' : 'unprobed'
-  // Containerd's retries of a quick 5xx can look like a timeout too.
-  const isProbing = (one: Attempt) =>
-    one.finding === undefined || (one.finding === 'timeout' && !hasResponse(one))
   if (open.some(isProbing)) return 'awaits-probe'
   return open.some(({ finding }) => finding === 'silent') ? 'silent' : 'confirmed'
 }

@@ -5,7 +5,10 @@ import type { UpstreamHost } from './upstream-host.ts'
 
 /** The result of Starling's anonymous request for a tag. Only `served` also holds for containerd, which has other credentials and routes. */
 export type TagCheck = {
-  /** A host has requested credentials and has then responded as a working registry, so other credentials may get another response. */
+  /**
+   * A host has requested credentials and has then responded as a working registry, so other credentials may get another response. Also
+   * set with a `page` if an earlier host has not responded to Starling, but may work for containerd.
+   */
   readonly hasLogin?: true
 } & (
   | { readonly state: 'served'; readonly digest: Digest; readonly head?: ManifestHead | undefined }

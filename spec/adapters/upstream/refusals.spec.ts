@@ -4,7 +4,7 @@ import { systemClock } from '../../../lib/base/system/clock.ts'
 import { RegistryPages } from '../../../lib/mirror/tags/registry-pages.ts'
 import { WithdrawnTags } from '../../../lib/mirror/tags/withdrawn-tags.ts'
 import { elapse } from '../../support/elapse.ts'
-import { digest, forPull, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
+import { digest, forPull, hangs, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
 
 const sends =
   (code: number, type: string, body = 'Back soon'): Respond =>
@@ -105,4 +105,27 @@ it('waits for a slow registry before the web site behind it counts', async (t) =
     return check()
   })
   assert.partialDeepStrictEqual(await Promise.all(results), [{ isPageProbed: true }, { state: 'served' }])
+})
+
+it('a web site proves no outage of a registry that responds to containerd, but not to Starling', async (t) => {
+  const resets: Respond = (response) => void response.destroy()
+  const cases = [
+    [hangs, 'responded', true],
+    [hangs, 'unknown', true],
+    [withTokens(hangs, serves), 'responded', true],
+    [resets, 'responded', true],
+    [hangs, undefined, undefined],
+    [resets, 'failed', undefined],
+  ] as const
+  const results = cases.map(async ([registry, outcome]) => {
+    const { check, containerd } = await setUp(t, [registry, sends(200, 'text/html')])
+    if (outcome !== undefined) containerd.push(outcome)
+    const result = await check({ ...forPull, stopsAtLogin: true, findsPages: true })
+    assert.ok('page' in result)
+    return result.hasLogin
+  })
+  assert.deepEqual(
+    await Promise.all(results),
+    cases.map(([, , hasLogin]) => hasLogin),
+  )
 })
