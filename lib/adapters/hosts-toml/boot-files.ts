@@ -37,7 +37,7 @@ export async function registriesBesideBootEntry(certsDirs: readonly string[]): P
     .map(({ name }) => name)
 }
 
-/** Has the effect of no file, in every version of containerd. */
+/** Every version of containerd treats a hosts.toml with this text as if the file did not exist. */
 const emptyHosts = 'server = ""\n[host]\n'
 
 /**
@@ -53,7 +53,8 @@ export async function removeBootEntry(certsDir: string, dryRun: boolean): Promis
   if (dryRun) return true
   const dir = join(certsDir, state.folder)
   try {
-    // Containerd reads the key just after hosts.toml, and fails the pull if it is missing.
+    // A pull reads the key file just after hosts.toml, and fails if the key is missing. So hosts.toml is emptied first, and the
+    // directory is removed only after a wait.
     await writeAtomically(join(dir, fileName), { text: emptyHosts, mode: 0o644 }, nodeHostsDisk)
     await nodeHostsDisk.settle()
     await removeAtomically(dir, nodeHostsDisk)

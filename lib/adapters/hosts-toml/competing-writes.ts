@@ -1,4 +1,5 @@
-// Notices the writes of other programs that do not have their intended effect. Each update erases their traces, so the node remembers them.
+// Detects two conflicts with other writers of hosts.toml: an edit that Starling's next update discards, and a program that keeps
+// replacing the generated file. Each update overwrites the evidence on disk, so the node keeps a history of each directory in memory.
 
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -12,12 +13,18 @@ import { fileName } from './hosts-toml.ts'
 import { isK3sCertsDir, k3sHeader } from './k3s-rules.ts'
 import { parseToml } from './toml-overlay.ts'
 
-/** Two replacements that change no setting are a habit if they happen within this time. Puppet runs every 30 minutes. */
+/**
+ * If a program replaces a generated file twice within this time without changing a setting, it probably does so on a schedule. Puppet,
+ * for example, runs every 30 minutes.
+ */
 const habitMs = 2 * 3_600_000
-/** Replacements that do change a setting count only if this many happen within `burstMs`. */
+/**
+ * A replacement that changes a setting may be an ordinary edit. Such replacements cause a warning only if this many happen within
+ * `burstMs`.
+ */
 const burstCount = 10
 const burstMs = 600_000
-/** A warning lasts for three of the writer's intervals, and at least this long. */
+/** A warning lasts for three times the interval between the other program's writes, and at least this long. */
 const minWarningMs = 60_000
 
 interface History {
@@ -27,7 +34,7 @@ interface History {
   readonly isGenerated: boolean
   /** The latest ones, oldest first. */
   readonly replacements: readonly { readonly atMs: number; readonly isRepeat: boolean }[]
-  /** The settings under which an edit was discarded. */
+  /** The content of registries.yaml at the time when an update discarded an edit. Undefined if no edit is lost. */
   readonly lostUnder: unknown
 }
 

@@ -87,11 +87,13 @@ function originOfGenerated(dir: ReadFolder, file: ReadFile): FolderOrigin {
   const target = standInTarget(folder)
   const isCopy = folder !== (target === undefined ? record.directory : standInName(record.directory, target))
   const isLink = before === 'file' && backupLink !== undefined && record.isLink
-  // A copied directory brings its link along.
+  // If the operator has copied a generated file from another directory, it counts as an edit. The exception is a file that replaced a
+  // link, because the copy of the directory also contains the backup of that link.
   if (textHash(original.text) !== record.hash || (isCopy && !isLink)) return { kind: 'edited', original }
   if (before !== 'file') return generated
   if (isLink) return { kind: 'overLink', link: backupLink, original: backup }
-  // A program that had opened the operator's file before Starling replaced it writes to the backup.
+  // Another program may have opened the operator's file before Starling replaced it. The backup is a hard link to that file, so that
+  // program's write changes the backup. A backup that is newer than the generated file therefore has the operator's latest text.
   const isBackupNewer = backup !== undefined && backupLink === undefined && backup.modifiedMs > file.changedMs
   return { kind: 'overFile', original: isBackupNewer ? backup : original }
 }

@@ -89,7 +89,8 @@ async function write(
       await updateBackup(dir, state, disk)
       await assertUnchanged(dir, state)
     })
-  // The earlier file may have relied on the directory to hide its credentials.
+  // The previous hosts.toml may have had credentials that only the directory's mode hid from other users. So the directory becomes
+  // readable only after that file has been replaced.
   if (mustOpen(state)) await disk.openFolder(join(certsDir, standIn ?? folder))
 }
 

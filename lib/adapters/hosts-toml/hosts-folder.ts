@@ -44,7 +44,10 @@ export const isOwnName = (name: string) =>
 interface ReadEntry extends ReadFolder {
   /** The names of the operator's entries apart from hosts.toml. */
   readonly others?: readonly string[]
-  /** The texts of its links, and the strings in its hosts.toml. They can name a file in another directory. */
+  /**
+   * The targets of the directory's symbolic links, and the strings in its hosts.toml. Each can be the path of a file in another
+   * directory.
+   */
   readonly references?: readonly string[]
 }
 

@@ -50,7 +50,10 @@ export interface FoundFolder {
   readonly backup?: string | undefined
   /** `original` is an edit of another directory's settings, and follows that directory again once both are equal. */
   readonly derivation?: Pick<HostsRecord, 'from' | 'derived'> | undefined
-  /** The file is an edited copy for `HOST:443`, and a later change of `HOST` replaces that edit. */
+  /**
+   * Starling generated this file for `HOST:443` from that of `HOST`, and the operator has edited it. The file of `HOST` has changed
+   * since then, so the next update discards the edit.
+   */
   readonly isOverruled?: boolean | undefined
   /** The directory has the mode 0700, with which versions up to 0.13.0 created theirs. */
   readonly isClosed?: boolean | undefined

@@ -200,7 +200,8 @@ function render(
     tls,
     isHiddenFromOldVersions: link?.isDirectory === true,
   })
-  // Every user can enter Starling's directories, whereas the source's directory may be all that hides its credentials.
+  // The operator's file may have credentials that only the mode of its directory hides. Every user can enter the directories that
+  // Starling creates, so a file there that may have credentials needs a secret mode of its own.
   const isExposed = (isCreated || link?.isDirectory) && mayHaveCredentials.test(base)
   const isSecret = secret || tls !== undefined || isExposed || ((original?.mode ?? openMode) & 0o004) === 0
   return { text, mode: isSecret ? secretMode : openMode }

@@ -1,6 +1,7 @@
-// Containerd reads only hosts.toml, the files that it names, and Docker-style certificates. Any other entry, such as a swap file or a
-// backup, leaves a directory that Starling created Starling's. Even an empty directory overrides `_default`, so such a directory must
-// also disappear with those entries in it. It gets a name that containerd ignores, and its entries return when the directory does.
+// In a registry's directory, containerd reads only hosts.toml, the files that it names, and Docker-style certificates. If Starling has
+// created the directory, any other entry, such as an editor's swap file or a backup, does not make it the operator's directory.
+// Even an empty directory overrides `_default`, so Starling must be able to remove its directory although it contains such entries. It
+// then sets the directory aside, under a name that containerd ignores. When the registry has a directory again, the entries move back.
 
 import { randomBytes } from 'node:crypto'
 import { readdir } from 'node:fs/promises'

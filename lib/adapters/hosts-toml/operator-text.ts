@@ -249,7 +249,8 @@ function adoptEdits(
     const typed = Object.entries(parseToml(textOf(section.typed)) ?? {})
     const mark = section.path.length === 0 ? serverMark : section.mark
     if (mark === 'mirror' || url === '') {
-      // `sed` on every matching line has also changed the operator's own, so nothing is lost.
+      // The update discards the lines that a user has typed into Starling's own section. If the operator's part has the same lines, as
+      // after a `sed` that changed every matching line, no edit is lost.
       isComplete &&= section.typed.every((line) => ownLines.includes(line))
       continue
     }

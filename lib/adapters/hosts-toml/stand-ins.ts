@@ -68,7 +68,10 @@ export async function passOnFiles(certsDir: string, standIn: string, disk: Hosts
   await linkFiles(certsDir, standIn, dir, disk)
 }
 
-/** A hosts.toml that is a file counts for the target when it is read (hosts-originals.ts). A link must exist there. */
+/**
+ * If the operator has replaced a stand-in's hosts.toml with a symbolic link, creates that link in the target directory too. A regular
+ * file needs no such step, because hosts-originals.ts treats it as the target's file when it reads the directories.
+ */
 async function passOnHostsLink(
   certsDir: string,
   standIn: string,

@@ -36,7 +36,10 @@ export type OwnAttempt = Pick<Attempt, 'steps' | 'response' | 'wasChallenged'> &
 export type Purpose = 'pull' | 'last-pull' | 'hint'
 
 type EndpointRequestOptions = Pick<ManifestRequest, 'stopsAtLogin' | 'isBackground'> & {
-  /** Only a failure after the login matters. A working host's refusal is reported as its challenge, like with `stopsAtLogin`. */
+  /**
+   * Logs in anonymously, but only to find out whether the host fails after its login. If the host works and refuses the image, the
+   * result is its challenge (401), as with `stopsAtLogin`.
+   */
   readonly testsLogin?: boolean
   onStep?(): void
 }

@@ -41,7 +41,10 @@ export interface TagCheckOptions {
   readonly followsPull?: boolean
   /** Only the silence of all hosts matters, so the check ends at the first challenge of a responsive host. */
   readonly stopsAtLogin?: boolean
-  /** With `stopsAtLogin`: a page at a later host matters too, so the check passes the login of every host but the last. */
+  /**
+   * With `stopsAtLogin`: the check must also find out whether containerd would reach a later host that sends a web page. It therefore
+   * stops at the login only for the last host, and logs in anonymously at the others.
+   */
   readonly findsPages?: boolean
 }
 

@@ -22,7 +22,10 @@ const needsCredentials = (response: HostResponse) => isRefusal(response) && resp
 export const mayServe = (response: HostResponse): boolean =>
   isFinal(response) || needsCredentials(response) || response.status === 429
 
-/** A server error or a page after the login is the same for all credentials, unlike a quota. */
+/**
+ * Whether the host has demanded a login, and might respond differently to other credentials. A server error or a web page after the
+ * login would be the same for all credentials, whereas a rate limit may apply to only one account.
+ */
 export function hasLogin(response: HostResponse): boolean {
   const found = classify([response])
   const isWorking = found.outcome !== 'outage' || found.cause === 'rate-limit'
@@ -175,7 +178,8 @@ function situationOf(
 ): EndpointSituation {
   if (attempts.every(hasResponse)) return 'responded'
   if (own.state === 'served') return situationIfServed(attempts, isOverdue)
-  // Containerd reaches a page only if the slow host before it fails.
+  // If a host sends a web page, containerd gets that page only if the hosts before it fail. So the result waits for those that have not
+  // responded yet.
   const beforePage = attempts.slice(0, attempts.findIndex(({ response }) => response?.page) + 1)
   if (beforePage.some((one) => isPending(one, isOverdue))) return 'awaits-response'
   const unheard = beforePage.filter((one) => !hasResponse(one))

@@ -27,9 +27,9 @@ export interface PodFacts {
   readonly pullErrors: readonly string[]
 }
 
-/** Only a report may use these. A decision on access needs this node's current pods. */
+/** Use these options only for status reports. A decision on access to an image needs the current pods of this node. */
 export interface ListingOptions {
-  /** Replaces this node. */
+  /** Lists the pods of the named node, instead of those of this node. */
   readonly node?: string
   /** Lets the API server respond from its cache, which costs it less. */
   readonly mayBeStale?: true

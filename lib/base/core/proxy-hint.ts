@@ -1,5 +1,6 @@
-// A failed direct connection may only mean that Starling lacks containerd's proxy, so its description ends with a hint.
-// A report that knows better, or that has a separate field for the fix, removes the hint.
+// If Starling cannot connect directly to a registry, the cause may only be that it lacks containerd's proxy. The error's description
+// therefore ends with a hint to set the proxy. A report removes that hint if it knows that the proxy is not the cause, or if it has a
+// separate field for the fix.
 
 export const proxyHint = 'if containerd reaches it through a proxy, set the same HTTPS_PROXY for Starling'
 

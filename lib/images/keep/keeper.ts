@@ -217,7 +217,8 @@ export class Keeper {
         if (local.copy(name) !== undefined) this.#refusals.saved(name)
         if (isNew) log.info({ image: name, reason: copy.reason, downloadBytes }, 'kept a copy of an image')
       } catch (error) {
-        // A failure would be reported as layers that no node has, with the advice to repair the image.
+        // If another node is downloading the missing layers, the response is `busy`. With `failed`, `status` would report that no node
+        // has the layers, and would advise a repair.
         const response = controller.signal.aborted
           ? 'full'
           : error instanceof ClaimedError

@@ -23,7 +23,7 @@ import { findBuild, lackedBlobs, type StoredBuild, type SurveySources, surveyBui
 const pollMs = 200
 /** The time within which the catalog learns of a stored blob. */
 const announcedMs = 15_000
-/** The time within which a restarted network lists its images. */
+/** A reload of the settings can restart the node's peer network. A job waits this long for the new network to list the node's images. */
 const restartMs = 60_000
 
 const registryDown = (registry: string): RepairFailure => ({
@@ -112,7 +112,10 @@ export class RepairJob {
     return { ...sources, store }
   }
 
-  /** A stopped network finds no holder, so a survey that a restart has interrupted is repeated. */
+  /**
+   * If the peer network restarts during a survey, the stopped network finds no holder for any layer. That result would be wrong, so the
+   * survey is repeated with the new network.
+   */
   async #survey(build: StoredBuild): Promise<LayerSurvey> {
     for (;;) {
       const sources = await this.#sources()

@@ -77,7 +77,10 @@ export class RepairJobs {
   readonly #running = new Map<string, Running>()
 
   readonly #adapters: RepairAdapters
-  /** The network that has the claims. A new one starts without any marks. */
+  /**
+   * The peer network in which the jobs' claims were announced. A restarted network has no catalog marks, so the claims must be
+   * announced again.
+   */
   #claimedIn: WeakRef<PeerNetwork> | undefined
 
   constructor(options: RepairJobsOptions, adapters = containerd) {
@@ -138,7 +141,7 @@ export class RepairJobs {
     if (this.#running.size >= maxJobs)
       throw new StarlingError('USAGE', `${maxJobs} other repairs are running on the node; try again later`)
     const socket = this.#socket()
-    // A job waits for a network that restarts, but it does not start without one.
+    // Throws if the node has no peer network now. Only a job that has already started waits for the network to restart.
     this.#sources()
     const store = this.#adapters.openStore(socket)
     const job = new RepairJob(target, restored, {

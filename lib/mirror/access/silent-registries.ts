@@ -51,10 +51,13 @@ export class SilentRegistries {
     const outcomes = mayBeSilent ? [isSilent, this.#isConfirmed(image)] : [isSilent]
     if (await allHold(outcomes)) return 'silent'
     this.#confirmedAtMs.delete(image.registry)
-    // The witnesses take a page for a working registry, so they may end before a slow check has found it.
+    // If the registry sends a web page in place of the manifest, the peers that confirm an outage report it as working. Their response
+    // can arrive before this node's own check has found the page, so the node still waits for that check, unless the registry was
+    // silent.
     const ending = wasSilent ? Promise.race([checking, undefined]) : within(tagCheckMs, checking)
     const result = await ending.catch(() => undefined)
-    // A host before the page's may have refused the pod's secret.
+    // If an earlier host has demanded a login, containerd may have reached the page only because that host refused the pod's secret.
+    // The page then proves no outage.
     return result !== undefined && hasPage(image.registry, result) && !result.hasLogin ? 'page' : undefined
   }
 

@@ -150,7 +150,8 @@ function withSymptoms(nodes: readonly NodeHealthView[], loads: readonly (NodeLoa
     .sort((a, b) => (a.message < b.message ? -1 : 1))
   return nodes.map((node) => {
     if (node.unknownReason !== 'down') return node
-    // Versions up to 0.13.0 give no ID, so their report may be about an earlier machine with this name.
+    // Nodes up to 0.13.0 report a peer that is down only by its name, which an earlier machine may have had too. So a report with the
+    // peer's ID is preferred.
     const report =
       reports.find(({ peerId }) => peerId === node.peerId) ??
       reports.find(({ peerId, message }) => peerId === undefined && message.startsWith(`${node.name} `))

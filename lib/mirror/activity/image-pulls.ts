@@ -15,7 +15,7 @@ const quietMs = 15_000
 /** The same limit for a pull that has all its layers, and is being unpacked. */
 const unpackMs = 120_000
 const maxPeersPerLayer = 4
-/** Each manifest of a repository is read from the store. */
+/** Limits the requests that one listing examines for a repository, because it reads each requested manifest from the store. */
 const maxPartsPerRepository = 640
 
 /** A part that containerd itself has requested. */

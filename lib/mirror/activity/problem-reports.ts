@@ -18,7 +18,10 @@ import {
 import type { Field, FieldWriter } from '../../base/core/wire.ts'
 import { maxPullsSizeBytes } from './pull-codec.ts'
 
-/** Older nodes read only the message, so the other texts travel as positions in it. */
+/**
+ * One occurrence of a problem, as it is sent to peers. Older nodes read only `message`, so it contains the summary, the cause and the
+ * fix. Newer nodes separate those by the positions below.
+ */
 export interface Occurrence extends Pick<Problem, 'message' | 'registry' | 'images' | 'pods' | 'peerId'> {
   /** Where the cause begins, after the occurrence's own summary. Absent if it has none or is truncated, and up to 0.13.0. */
   readonly causeIndex?: number

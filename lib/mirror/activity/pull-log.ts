@@ -130,13 +130,14 @@ export class PullLog {
       const root = pull.parts.get(target)
       const named = isOwn ? pull.parts.get(reference?.digest ?? reference?.tag ?? '') : undefined
       if (root?.kind === 'manifests') root.isStored = true
-      // In a listing, a tag may still name the image that a running pull replaces.
+      // A listing of the complete store may still show the tag's previous image while a pull is replacing it. So a listing completes
+      // the pull only if the image is new.
       if (named !== undefined && (isNew || !isListing)) named.isStored = true
       for (const request of isOwn && isNew ? [named?.request, root?.request] : [])
         if (request !== undefined && request.report.startedAtMs >= (latest?.report.startedAtMs ?? 0))
           latest = request
     }
-    // Only the latest request has led to the image, so earlier attempts remain incomplete.
+    // If the image was requested several times, only the latest attempt has stored it. The earlier attempts stay marked as incomplete.
     if (latest !== undefined) latest.outcome = { ...latest.outcome, image: 'stored' }
   }
 
@@ -185,7 +186,8 @@ export class PullLog {
       if (tag === undefined || tag === latest.tag) return latest
       if (!this.running().some(({ pull }) => pull === latest)) this.#pause(latest)
     } else if (latest !== undefined && isFromContainerd(report) && !report.lazy && !isStored(latest)) {
-      // Slow downloads from the registry delay a pull's other requests for any time.
+      // While containerd downloads layers slowly from the registry, it can pause for any time before its next request. So a request for
+      // content by digest continues an unfinished pull, even after a pause.
       if (tag === undefined && (kind === 'blobs' || report.method === 'GET')) return latest
     }
     const pull: PullRecord = { registry, repository, tag, lastMs: 0, parts: new Map(), summary: undefined }
@@ -226,7 +228,7 @@ export class PullLog {
       this.#pause(evicted)
       this.#pulls.splice(this.#pulls.indexOf(evicted), 1)
       partCount -= evicted.parts.size
-      // A listed transfer still refers to the pull.
+      // The list of recent transfers may still refer to the evicted pull, which would keep all of its parts in memory.
       evicted.parts.clear()
     }
   }
@@ -241,7 +243,10 @@ export class PullLog {
 /** Starling's own commands send an ID, and may store nothing. */
 const isFromContainerd = ({ registry, id }: RequestReport) => registry !== undefined && id === undefined
 
-/** A download from the registry causes no further request, so it may still be running. */
+/**
+ * Starling sees no further request while containerd downloads a part from the registry. A pull without recent requests may therefore
+ * still be running.
+ */
 const isUnfinished = (pull: PullRecord) =>
   !isStored(pull) &&
   pull.parts.values().some(({ kind, request }) => kind === 'blobs' && request !== undefined)

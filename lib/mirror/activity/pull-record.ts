@@ -23,7 +23,7 @@ export interface TrackedRequest {
 export interface PullPart extends ContentRequest {
   /** Containerd's latest request. Those of Starling's commands and of lazy snapshotters do not count, nor does a blob's HEAD. */
   request?: TrackedRequest
-  /** The last sign of that request's activity, by the wall clock. */
+  /** The wall-clock time at which that request, or containerd's download for it, was last seen to be active. */
   activeMs: number
   /** Containerd sends HEAD only for the tag or digest that names the pull. */
   isName: boolean
@@ -35,7 +35,7 @@ export interface PullPart extends ContentRequest {
   readonly download: UncountedTraffic
 }
 
-/** The traffic of one digest that cannot be counted yet. */
+/** The bytes of one digest that are not in the traffic figures yet, because they count only once the blob or its image is stored. */
 export interface UncountedTraffic {
   /** The bytes that the mirror has sent since the blob last reached the store. */
   servedBytes: number

@@ -16,14 +16,17 @@ import { createReferences, type ReferencesOptions, type Resolved } from '../tags
 import { findInOtherRegistries, type OtherRegistriesOptions } from './other-registries.ts'
 import type { SourceSelector } from './source-selector.ts'
 
-/** A lookup that takes longer is waiting for the registry, so the peers begin to test that too. */
+/**
+ * If a lookup takes longer than this, it is waiting for the registry. The node then begins to confirm an outage with its peers, without
+ * waiting for the lookup's result.
+ */
 const headStartMs = 500
 /** The longest wait for a decision, except in a confirmed outage. It is shorter than a worker's timeout. */
 const decisionMs = 4_500
 
 export interface BootLookupOptions extends ReferencesOptions, Pick<OtherRegistriesOptions, 'membership'> {
   readonly selector: SourceSelector
-  /** Without them, no outage is confirmed. */
+  /** The peers that confirm an outage. Without them, a new node never gets a tag that needs a confirmed outage. */
   readonly witnesses?: Pick<OutageWitnesses, 'check' | 'confirm'>
 }
 
@@ -57,8 +60,9 @@ export function createBootLookup(options: BootLookupOptions) {
   }
 
   /**
-   * The new node may reach a registry that this node cannot, and its pods may have credentials for one that refuses Starling. So the
-   * cluster's build replaces an unchecked tag only in an outage that the peers see too, and only such an outage justifies a long wait.
+   * Resolves a name for a new node. This node's failure at the registry does not show that the new node would fail: the new node may
+   * have a route that this node lacks, and its pods may have credentials. So if this node cannot check a tag, it serves the cluster's
+   * build only if its peers confirm the outage. Without that confirmation, it also waits no longer than `decisionMs`.
    */
   async function resolveInTime(registry: string, query: LookupQuery): Promise<Resolved | Miss> {
     const resolving = resolve(registry, query)
@@ -81,7 +85,7 @@ export function createBootLookup(options: BootLookupOptions) {
         )
   }
 
-  /** Only complete copies serve a new node. */
+  /** Finds the nodes that have the complete blob. A new node is never served from a download that is still running. */
   function findCopies(blob: BlobName, query: LookupQuery) {
     const { registry, repository, digest } = blob
     const { candidates, holders } = selector.candidatesFor(registry, digest, repository)

@@ -6,7 +6,10 @@ import { isSameName, pullingPods } from '../access/rules/pulling-pods.ts'
 
 const intervalMs = 10_000
 const listingMs = 10_000
-/** A cached list may lack a new pod, and a manual pull has none. So a failure without a pod is reported for this long. */
+/**
+ * A failure normally ends when no pod waits for its image. However, a cached list of pods may lack a new pod, and a manual pull has no
+ * pod at all. So a failure for which no pod was ever found is reported for this long.
+ */
 const withoutPodMs = 30_000
 
 export interface PodFailure {
@@ -50,7 +53,7 @@ export class FailingPods<Failure extends PodFailure> {
       const pods = podsOf(all ?? [], failure.name)
       const isOver = failure.pods.length > 0 || clock.wallMs() - failure.atMs >= withoutPodMs
       if (pods.length > 0) failure.pods = pods
-      // A failure during the listing may belong to a pod that the list lacks.
+      // If a pull has failed while the pods were being listed, the list may lack its pod. So only an earlier failure can end here.
       else if (isOver && before.has(failure.atMs)) end(failure)
     }
     setTimeout(() => this.#look(), intervalMs).unref()

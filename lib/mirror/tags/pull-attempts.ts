@@ -19,7 +19,10 @@ const backOffMs = 9_000
 const roundGapMs = 2_000
 /** Pods that have failed together retry within this time of each other, because the kubelet adds up to 5 s to each wait. */
 const retrySpreadMs = 15_000
-/** A refusal is reused for an attempt that begins this soon after the expected end of a failed one, until it has the maximum age. */
+/**
+ * After the registry has refused Starling's own request, the pod's next attempt reuses that refusal instead of repeating the request.
+ * That attempt must begin within `gapMs` after the expected end of the failed one, and the refusal must be younger than `maxAgeMs`.
+ */
 const reuse = { gapMs: 500, maxAgeMs: 30_000 }
 const maxNames = 1_024
 const maxFailedRounds = 256
@@ -34,7 +37,10 @@ export interface PullAttemptsOptions {
 
 /** Attempts that follow each other without a pause. They belong to one pod, or to several that start together. */
 interface Round {
-  /** The latest attempt has not failed. It has succeeded if the round ends like this. */
+  /**
+   * The latest attempt has not failed so far. Starling sees no success directly, so the attempt counts as successful if this is still
+   * true when the round ends.
+   */
   isPending: boolean
   /** When the first entry left the latest attempt to the registry, and when that attempt is expected to end. */
   leftMs: number
@@ -43,11 +49,14 @@ interface Round {
   isRetry: boolean
   /** The failed attempts. The round has at most this many pods. */
   failures: number
-  /** The failed attempts that no other has followed yet. */
+  /** The number of failed attempts after which no further attempt has begun yet. */
   unfollowed: number
-  /** The earliest time of a retry. Set once the cluster's build has been withheld, so that the kubelet tries further credentials. */
+  /**
+   * The earliest time at which the kubelet can retry. It is set when Starling first withholds the cluster's build in this round, which
+   * makes the kubelet try its further credentials.
+   */
   retryDueMs?: number
-  /** The UIDs of the pods that were waiting whenever it was withheld. */
+  /** The UIDs of the pods that were waiting for the image at any time when Starling withheld the cluster's build. */
   readonly pods: Set<string>
   refusal?: { readonly check: TagCheck; readonly atMs: number } | undefined
 }
@@ -83,7 +92,10 @@ const newRound = (nowMs: number): Round => ({
   pods: new Set(),
 })
 
-/** Tells the kubelet's next credentials from its retry, and shares one check of the registry among a pod's credentials. */
+/**
+ * Decides whether an attempt is the kubelet's try with a pod's next credentials, or its retry after all of them have failed. It also
+ * lets the attempts with a pod's different credentials share one check of the registry.
+ */
 export class PullAttempts {
   readonly #options: PullAttemptsOptions
   readonly #histories = createLru<string, History>(maxNames)
@@ -107,7 +119,8 @@ export class PullAttempts {
     if (entry === 'first') {
       round.leftMs = nowMs
       round.endMs = nowMs + (answer.found ? 0 : history.registryMs + lastTryMs(history))
-      // The cluster's build is no sign that the registry accepts any credentials.
+      // A round that ends with a pending attempt counts as a success at the registry, which clears the failed rounds. If the cluster
+      // has served this retry, the registry may still refuse all credentials, so other pods' retries must remain possible.
       if (answer.found && round.isRetry) round.isPending = false
     } else if (answer.found) Object.assign(round, { isPending: false, endMs: nowMs })
     else this.#fail(history, nowMs + lastTryMs(history))
@@ -121,7 +134,8 @@ export class PullAttempts {
       const { name, round } = history
       if (name.registry !== registry || name.repository !== original || !round.isPending) continue
       const nowMs = this.#options.clock.monotonicMs()
-      // A request by digest names no tag, and an earlier pull of another tag has probably succeeded.
+      // The failed request names only the repository, so it could belong to the pull of any of its tags. A pull that began this long
+      // ago has probably succeeded, and is skipped.
       if (nowMs - round.leftMs > maxResolveMs) continue
       this.#withhold(round)
       this.#fail(history, nowMs)
@@ -143,10 +157,12 @@ export class PullAttempts {
     const waiting = await this.#waitingPods(name)
     // Pods with the same namespace and secrets have the same credentials.
     const refused = new Set(waiting.filter((pod) => hasFailedPull(pod, name)).map(userIdOf))
-    // A pod that has waited through a failed round has failed in it although its status lags, or it waits for something else.
+    // A pod is new if it has not tried its credentials yet. A pod that was already waiting during a failed round is not new, even if
+    // its status shows no failure: either that status lags, or the pod is waiting for something other than this pull.
     const isNew = (pod: PodFacts) =>
       !refused.has(userIdOf(pod)) && !failed.some(({ pods }) => pods.has(pod.uid))
-    // A pod's status may show a failure from before the registry began to refuse it.
+    // A pod's status may show an old failure, from before the registry began to refuse the pod. So the status proves a retry only once
+    // the back-off after a refusal that Starling has seen has passed.
     const dueMs = failed[0]?.dueMs ?? round.retryDueMs ?? Infinity
     const hasBackedOff = round.isRetry || (refused.size > 0 && this.#options.clock.monotonicMs() >= dueMs)
     if (hasBackedOff && !waiting.some(isNew)) return true
@@ -163,7 +179,10 @@ export class PullAttempts {
       : undefined
   }
 
-  /** Checks a name for a pull, unless `refusalOf` has the result. A reused refusal only leaves the attempt to the registry. */
+  /**
+   * Checks a name at the registry for a pull, or returns the refusal that `refusalOf` has cached. After a refusal, Starling only sends
+   * containerd on to the registry, so an outdated one cannot make a pod get the wrong build.
+   */
   async check(name: PulledName, request: () => Promise<TagCheck>): Promise<TagCheck> {
     const known = this.refusalOf(name)
     if (known !== undefined) return known
@@ -225,7 +244,10 @@ export class PullAttempts {
     round.unfollowed += 1
   }
 
-  /** Without the list, the timing decides alone. */
+  /**
+   * The pods that wait for the image. Empty if the pods cannot be listed, in which case only the timing of the attempts identifies a
+   * retry.
+   */
   async #waitingPods(name: PulledName): Promise<PodFacts[]> {
     const listing = this.#options.listPods?.()
     const pods = listing && (await within(listingMs, listing).catch(() => undefined))

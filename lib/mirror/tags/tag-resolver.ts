@@ -143,7 +143,8 @@ export class TagResolver {
     startCheck: () => Promise<TagCheck>,
   ): Promise<ResolvedTag> {
     const { builds, olderImports } = this.#options
-    // The choice reads manifests and configurations from peers. If the registry confirms the tag, only containerd needs them.
+    // To choose among the cluster's builds, the node must read their manifests and configurations from peers. That is unnecessary if
+    // the registry confirms the tag, so the choice starts only when it is needed.
     let choosing: Promise<ClusterBuild> | undefined
     const choose = () => {
       choosing ??= builds.choose(name, { platform, only })
@@ -160,7 +161,8 @@ export class TagResolver {
     }
     if (decideTag(name.registry, facts).basis === 'registry') {
       const [older, lastPull] = [olderImports(name), this.#lastPull(name, entry, startCheck())]
-      // A stalled check may end in an outage, to which the choice must add no second wait.
+      // If the check stalls, the registry may be down, and the pull will need the cluster's build. The choice then starts in parallel,
+      // so that the pull does not wait for it after the check.
       within(stallMs, startCheck()).catch(choose)
       const check = await startCheck()
       const isUnchanged = check.state === 'served' && held.includes(check.digest)
@@ -193,7 +195,8 @@ export class TagResolver {
     const { attempts, recheck } = this.#options
     if (attempts === undefined || (entry === 'first' && !check.hasLogin)) return false
     const pulled = { registry: name.registry, repository: name.repository, reference: name.tag }
-    // An expired certificate is an outage, but containerd may also trust a CA that Starling lacks.
+    // If Starling rejects the registry's certificate, it may have expired, which is an outage. But containerd may also trust a CA that
+    // Starling lacks. The second check tells these cases apart, because it lets containerd probe the host.
     const isUnverified = check.state === 'undecided' && !check.isLate && recheck !== undefined
     const known = isUnverified ? await within(tagCheckMs, recheck(name)).catch(() => check) : check
     return (

@@ -33,7 +33,10 @@ export interface KnownTag extends TagName {
   readonly platform?: Platform | undefined
   /** The monotonic time at which the lookup began. */
   readonly startedMs: number
-  /** A new node is pulling, so this node's earlier and later pulls are no attempts of the same pull. */
+  /**
+   * The request comes from a new node, through its boot entry. It must not count as an attempt or a retry of this node's own pulls of
+   * the same name.
+   */
   readonly isForOtherNode?: true
 }
 

@@ -38,7 +38,10 @@ const limits = {
   stallTimeoutMs: sourcePolicy.toleratedTimeouts * defaultRegistryLimits.stallTimeoutMs,
 }
 
-/** A holder has confirmed the repository by serving the content. That holds for the pull that follows, but not for ever. */
+/**
+ * By serving content under a repository's name, a holder has confirmed that the content may be served under that name. The node relies
+ * on that for this long, which covers the pull that follows.
+ */
 const justFetchedMs = 30_000
 
 const keyOf = ({ registry, repository, digest }: BlobName) => `${registry}/${repository}@${digest}`

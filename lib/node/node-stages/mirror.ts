@@ -12,7 +12,10 @@ import type { SettingsStage } from './settings.ts'
 /** The results of all stages before the mirror. */
 export type NodeParts = IdentityStage & SettingsStage & ImportsStage & MonitorsStage & CopiersStage
 
-/** The parts that have an observer's hook or an `observer`, except those that `others` calls. */
+/**
+ * The names of the parts that must receive the peer network's events: each part that has a method of `NetworkObserver`, or a property
+ * `observer`. It omits the parts to which `others` in `createObserver` passes the events.
+ */
 type Observing =
   | 'others'
   | Exclude<

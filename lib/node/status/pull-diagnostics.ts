@@ -44,9 +44,10 @@ export class PullDiagnostics {
   readonly #options: PullDiagnosticsOptions
   readonly #store: StoreView
   /**
-   * The blobs that were requested or stored, and that belong to no finished pull yet. A stored one has the number of bypasses before it.
-   * A pull counts as a bypass only if its manifest was stored after the previous one. Concurrent pulls thus count once, because they may
-   * all have begun before Starling wrote hosts.toml.
+   * The blobs that were requested or stored, and that belong to no finished pull yet. A bypass is a pull that containerd has made
+   * without the mirror. The value of a stored blob is the number of bypasses that had been counted when it was stored. A pull counts as
+   * a further bypass only if its manifest was stored after the previous bypass. Concurrent pulls thus count once, because they may all
+   * have begun before Starling wrote hosts.toml.
    */
   readonly #downloads: LRUCache<string, number | 'requested'>
   #bypassCount = 0

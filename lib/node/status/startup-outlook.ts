@@ -16,20 +16,21 @@ const wantedHolders = 2
 
 const archiveRemedy = () => `preload the archive of ${advice.plugin('export --output starling.tar')}`
 
-/** Kept copies download the missing layers of a public image by themselves. */
+/** The fix for an image that lacks layers. With `keepUsed`, nodes download the missing layers of a public image by themselves. */
 const copiesRemedy = ({ keepUsed }: BootSettings) =>
   keepUsed === undefined
     ? advice.set({ 'keepUsed.enabled': true })
     : `nodes copy it while the registry is up; if this persists, ${archiveRemedy()}`
 
-/** A name with a digest has no row of its own if the image also has a tag. */
+/** If an image has a tag, the list of images shows it only under that tag. So a name with a digest must also match that entry. */
 const hasName = ({ reference, registry, repository, digest }: ImageView, name: string) =>
   name === reference || name === `${registry}/${repository}@${digest}`
 
 /** Undefined if a boot entry serves the image in an outage. */
 function remedyFor({ pullable, reason, remedy }: Outlook, settings: BootSettings): string | undefined {
   if (settings.boot === undefined) return archiveRemedy()
-  // The serving node cannot see the pods of a new node, so their namespaces open no image there.
+  // In an outage, a private image is served only to pods whose namespace has run it. The serving node cannot see a new node's pods, so
+  // it cannot apply that rule to them.
   if (reason === 'namespaces' || reason === 'private')
     return `add it to ${advice.key('public.repositories')}, or ${archiveRemedy()}`
   if (reason === 'incomplete') return copiesRemedy(settings)

@@ -3,8 +3,9 @@ import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 import { formatTable } from './output.ts'
 
 /**
- * The lines of `status`.
- * @param isFailing a pull fails. The count omits images that have never run, so it would read as an all-clear.
+ * The lines of `status` about the images that can start in an outage.
+ * @param isFailing whether any pull is failing now. The count of ready images is then not shown: it omits images that have never run,
+ * so it could suggest that no pull fails.
  */
 export function outageLines(outage: OutageReadiness | undefined, isFailing: boolean): string[] {
   if (outage === undefined) return []

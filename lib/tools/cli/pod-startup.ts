@@ -14,7 +14,7 @@ import type { ListPods } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { createSystemRng, systemClock } from '../../base/system/clock.ts'
 
-/** The start does not wait for the Node, so this only ends requests that can never succeed. */
+/** Starling starts without waiting for its Node object, so a long timeout delays nothing. It only ends requests that can never succeed. */
 const nodeTimeoutMs = 3_600_000
 /** After this time a pod that cannot start exits, and tries again when the kubelet restarts it. */
 const failureTimeoutMs = 10_000

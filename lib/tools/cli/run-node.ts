@@ -41,7 +41,8 @@ export async function runNode(
       if (deploymentKind() === 'pod') await stopAfterLostMount(config, log)
       let pendingReason = (): string | undefined => 'Starling is still starting'
       void pod?.untaint(() => pendingReason(), log, signal)
-      // A new node reaches the API server only once kube-proxy runs, and its pods may pull before that.
+      // A new node reaches the API server only once kube-proxy runs, and its pods may pull before that. So Starling starts without
+      // waiting for the variables from its Node object, and applies them when they arrive.
       const variables = pod?.exportVariables(log, signal)
       const { startNode } = await import('../../node/node.ts')
       const lateVariables = pod?.isReadingNode ? variables : undefined
@@ -79,7 +80,7 @@ async function stopAfterLostMount({ certsDir, store }: NodeConfig, log: Logger):
     log.warn({ path }, 'the host has replaced a mounted directory; restarting the container')
     process.kill(process.pid, 'SIGTERM')
   })
-  // A second signal would end the shutdown early.
+  // Once the shutdown has begun, the watch must not send another SIGTERM, which would end the process before the shutdown is complete.
   process.once('SIGTERM', stopWatching)
 }
 

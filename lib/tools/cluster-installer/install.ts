@@ -159,7 +159,8 @@ export async function readFacts(
     tools.listNamed<PodObject>('pods', 'starling'),
     findAgent(tools),
   ])
-  // The values follow the DaemonSet's selector, so that this run neither ends nor starts a pause.
+  // The DaemonSet's node selector can be paused or resumed without a change of the release's values. The values are therefore adjusted
+  // to that selector, so that this run neither ends nor starts a pause.
   const hasPauseLabel = found !== undefined && isPaused(found.values, written ? undefined : running)
   const release =
     found && (hasPauseLabel || isPaused(found.values))

@@ -77,7 +77,10 @@ export const image = object(
     withoutRegistry: optional(
       object({
         pullable: flag,
-        /** A new node needs the image before Starling runs there. It is then `pullable` only through a boot entry, and `reason` applies to running nodes. */
+        /**
+         * A new node needs the image before Starling runs there. For such an image, `pullable` is true only if a boot entry can serve
+         * it, whereas `reason` describes a pull on a node that already runs Starling.
+         */
         neededAtStartup: optional(flag),
         reason: choice(
           'unrestricted',

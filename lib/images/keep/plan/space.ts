@@ -114,8 +114,9 @@ export const isCritical = (disk: DiskUsage | undefined, { critical }: DiskLimits
   spareBytes(disk, critical) === 0
 
 /**
- * Returns the copies that must go to make space for another, or undefined if it does not fit. A copy whose own standing is unsure may
- * only replace a keeper that returns, so it displaces no last copy.
+ * Returns the copies that this node must delete to make space for `added`, or undefined if `added` does not fit. If another node that
+ * keeps the added image is absent (`isUnsure`), that node may return with its copy, and `added` would then have been unnecessary. Such
+ * a copy therefore never displaces the cluster's last copy of another image.
  */
 export function admit(
   added: SizedCopy,
@@ -147,7 +148,8 @@ export function excess(
   holdings: readonly SizedCopy[],
   space: Space,
 ): Record<'urgent' | 'overBudget' | 'pressed', SizedCopy[]> {
-  // The release of a pull's only source would fail that pull, whose layers replace the masked ones anyway.
+  // If a running pull reads from the cluster's last copy of an image, deleting that copy would fail the pull. It would also free no
+  // space for long, because the pull stores the same layers.
   const mayGo = ({ isPulled, role }: SizedCopy) => !isPulled || role !== 'last'
   const left = new Set(releaseOrder(holdings, space.marginMs).filter(mayGo))
   const ledger = new Ledger([...left], space)
@@ -156,7 +158,8 @@ export function excess(
     (ledger.shrink([...left], fits) ?? []).filter((one) => left.delete(one))
   const isBelow = (limit: keyof DiskLimits) => lasting.bytes <= ledger.limitBytes(limit, 'collected')
   const isPressed = !isBelow('release')
-  // The size of a running pull is unknown, so it gets more than the least that ends the condition.
+  // A running pull needs an unknown amount of space. On a critically full disk, the node therefore deletes copies down to the lower
+  // limit `admit`, and not only until the disk is no longer critical.
   const urgent = isCritical(space.disk, space.limits)
     ? take(() => exclusive.bytes <= ledger.limitBytes('admit', 'now'))
     : []

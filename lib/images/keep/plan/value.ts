@@ -9,7 +9,7 @@ export interface Standing {
   readonly role: 'last' | 'second' | 'surplus'
   /** For a copy that the node has, this is also true if the fact is unknown. */
   readonly isRunning: boolean
-  /** Another keeper may be away, and may take its own copy for the last or for the second. */
+  /** Another node that keeps this image may be absent. Neither node then knows whether its own copy is the last or the second. */
   readonly isUnsure: boolean
 }
 

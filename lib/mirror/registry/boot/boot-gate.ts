@@ -9,20 +9,29 @@ import type { Needs } from '../handlers/services.ts'
 import { assumedRegistryRate, ConnectionDelay } from '../transfer/plan/boot-delay.ts'
 import { cellOf } from '../transfer/shared-flow.ts'
 
-/** A client that was sent to the registry stays there for this long, so that each of its pulls does not pay for the same finding. */
+/**
+ * After this node has sent a new node to the registry for being too slow, it declines that client's blobs for this long. Otherwise each
+ * of the client's pulls would lose seconds before this node found again that it is too slow.
+ */
 const awayMs = 30_000
-/** Data in a socket's buffer cannot be recalled. So only this many responses run before they have shown that the link is fast. */
+/**
+ * Once data is in a socket's buffer, the client must receive it before it can continue at the registry, which takes long on a slow
+ * link. So at most this many responses run concurrently until they have sent `provenBytes`, which shows that the link is fast.
+ */
 const maxUnproven = 4
 const provenBytes = 4 * 2 ** 20
-/** For the same reason, a response hands over little data at a time. */
+/** A response writes at most this much at a time, which also limits the data that is buffered when the client is sent to the registry. */
 const stepSizeBytes = 32 * 2 ** 10
-/** A request waits this long for the check of the registry. It is served meanwhile if that takes longer. */
+/**
+ * Before a new request is sent to the registry, this node checks that the registry can serve the blob. If that check takes longer than
+ * this, the node begins to serve the request in the meantime.
+ */
 const checkWaitMs = 2000
 const retryMs = 20
 
 interface Connection {
   readonly delay: ConnectionDelay
-  /** The rest of its pull comes from the registry. */
+  /** This node has sent a request of this connection to the registry, so it does the same with the connection's further requests. */
   isSentAway: boolean
 }
 
@@ -32,7 +41,7 @@ interface Upload {
   readonly connection: Connection
   readonly address: string
   isRunning: boolean
-  /** It goes to the registry whatever its own delay. */
+  /** The request is sent to the registry even if it is not late, for example because no upload slot is free. */
   isExcess: boolean
   /** The result of `RegistryControl.rateForNewNode`, which is requested only if it matters. */
   registryRate?: number
@@ -85,7 +94,8 @@ export class BootGate {
     }))
     connection.delay.requested(now())
     const address = plainHost(socket.remoteAddress ?? '')
-    // A client resumes after a serving node has ended a slow response, and may reach any node then.
+    // A request with an offset usually means that a serving node has ended a slow response. The client's next request can reach any
+    // node, so every node sends such a request to the registry.
     const isExcess = connection.isSentAway || exchange.offset > 0
     const upload: Upload = { exchange, blob, connection, address, isRunning: false, isExcess }
     this.#uploads.add(upload)
@@ -136,7 +146,8 @@ export class BootGate {
     if (registryRate === 0) return false
     if (isExcess || (!isRunning && this.#isAway(upload))) return true
     const { headSent, expectedBytes, sentBytes } = exchange.out
-    // Before the headers, the size is unknown and no data has moved, so any remainder takes too long.
+    // Until the headers are sent, the blob's size is unknown. No data has been sent either, so the measured rate is 0, and one
+    // remaining byte gives the same result as the real size.
     const remainingBytes = headSent ? expectedBytes - sentBytes : 1
     return connection.delay.isTooLate(registryRate, remainingBytes, this.#running().length)
   }
@@ -144,7 +155,8 @@ export class BootGate {
   #sendAway(upload: Upload): void {
     const { connection, exchange, address, isExcess, isRunning } = upload
     if (!isExcess && !this.#isAway(upload)) this.#awayUntilMs[cellOf(address)] = this.#services.now() + awayMs
-    // If the link is too slow for the running responses, the waiting requests have no chance either.
+    // If the link is too slow for a running response, it would also be too slow for the requests that wait for their turn. So they are
+    // sent to the registry too.
     if (isRunning && !isExcess && exchange.out.headSent)
       for (const other of this.#uploads) other.isExcess ||= !other.isRunning
     connection.isSentAway = true
@@ -156,7 +168,10 @@ export class BootGate {
     return this.#services.now() < (this.#awayUntilMs[cellOf(address)] ?? 0)
   }
 
-  /** Without a response from the main thread, the registry is the safer source. */
+  /**
+   * Requests the registry's expected rate from the main thread, once for each upload. If the main thread does not respond, the registry
+   * is assumed to work, because it is then the safer source.
+   */
   #check(upload: Upload): Promise<void> {
     upload.checking ??= this.#services.control
       .rateForNewNode(upload.blob)

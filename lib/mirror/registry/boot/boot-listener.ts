@@ -36,7 +36,8 @@ export class BootListener {
       credentials: listening.credentials,
       onRequest: (request, response, client) =>
         handler.handle(request, response, client, (exchange, blob) => gate.admit(exchange, blob)),
-      // Each connection can have one lookup pending, and all lookups of a worker have the limit `maxConnections`.
+      // Each connection can have one pending lookup, and a worker allows `maxConnections` pending lookups for all of its listeners
+      // together. New nodes get only half as many connections, so that they cannot use up that limit.
       limits: { ...limits, maxConnections: Math.ceil(limits.maxConnections / 2) },
       foreignClients: {
         check: (socket) => this.#check(socket),

@@ -17,7 +17,10 @@ import type { BootEvent, BootListening } from '../threads/messages.ts'
 import { cellCount } from '../transfer/shared-flow.ts'
 
 const checkIntervalMs = 2000
-/** A new node presents its key only for a few seconds, so the warning outlasts the attempt. */
+/**
+ * A new node uses its key only for a few seconds while it starts. The warning about a refused key lasts this long, so that an operator
+ * can see it.
+ */
 const warningMs = 3_600_000
 
 export interface BootServiceOptions {
@@ -97,13 +100,17 @@ export class BootService implements Service {
     if (this.#applied === undefined) await reservePorts(endpoints, []).catch(withoutHint)
     this.#applied = { ...files, endpoints }
     this.#failure = undefined
-    // The kubelet updates the files up to two minutes late, so a refused key or address may only have been too new.
+    // The kubelet delivers a changed Secret up to two minutes late. A key or an address that failed before this change may be valid
+    // with the new files, so the earlier warnings are dropped.
     this.#refusals.clear()
     apply({ endpoints, credentials, clientsPem: files.clientsPem, awayUntilMs: this.#awayUntilMs })
     log.info({ port: boot.port, keys: readCertificates(files.clientsPem).length }, 'new nodes are served')
   }
 
-  /** The last usable files do not stay in force, because the change may have been a revocation. */
+  /**
+   * Closes the listener if the files have become unusable. It does not continue with the previous files, because the change may have
+   * been meant to revoke a key.
+   */
   #failed(cause: string): void {
     if (cause !== this.#failure) this.#options.log.warn({ problem: cause }, 'new nodes cannot be served')
     this.#failure = cause
@@ -136,7 +143,10 @@ async function readBootFiles(dir: string): Promise<BootFiles | undefined> {
   return { certPem, clientsPem, keyPem: await read(bootFileNames.servingKey, true).catch(withoutHint) }
 }
 
-/** The hints of these errors name the settings of the members' port and files. */
+/**
+ * Rethrows an error without its hint. That hint would name the settings of the listener for members, which do not apply to the boot
+ * entry.
+ */
 function withoutHint(error: unknown): never {
   if (!(error instanceof StarlingError)) throw error
   throw new Error([error.position?.file, error.message].filter(Boolean).join(': '))

@@ -86,7 +86,8 @@ async function transfer(
       isWhole ? services.cache.likelySize(digest) : undefined,
     ),
     unfinished: found.unfinished,
-    // The rules for running transfers judge this node's own pulls. `BootGate` judges those of new nodes.
+    // The rules for running transfers apply only to this node's own pulls. For a new node's pull, `BootGate` decides when the registry
+    // takes over.
     ...(!exchange.request.boot && {
       name: { registry: found.registry, repository: name },
       canFallBack: true,

@@ -4,7 +4,10 @@ import type { OciFailure } from './oci-error.ts'
 import { parseRequest } from './request.ts'
 import { snapshotterRequestOf } from './snapshotter.ts'
 
-/** The only headers of a new node that have an effect. It cannot claim to be a peer, Starling itself or a second entry. */
+/**
+ * Selects the headers of a new node's request that have an effect. All others are dropped, so that the client cannot pose as a peer, as
+ * one of Starling's own commands, or as containerd at the second entry of hosts.toml.
+ */
 export function bootHeaders({
   accept,
   range,

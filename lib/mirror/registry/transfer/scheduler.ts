@@ -4,7 +4,10 @@ import { every } from '../../../base/system/ticker.ts'
 import type { WorkerTimes } from './plan/request-state.ts'
 import { ThreadLoad } from './thread-load.ts'
 
-/** The wait for a CPU comes from a synchronous read of /proc, so it is measured only once a request has lasted this long. */
+/**
+ * Measuring how long the thread has waited for a CPU needs a synchronous read of /proc. To spare short requests that cost, the
+ * measurement begins only once a request has lasted this long.
+ */
 const lastingMs = 25
 
 /** The thread that runs a transfer: its timers and its load. */

@@ -130,7 +130,10 @@ function bestRecentRate(samples: readonly RateSample[]): Pick<RateSample, 'bytes
   return best
 }
 
-/** The best rate in the recent past, or infinity if none was measured. It suits a decision that no trial can correct. */
+/**
+ * The highest recent rate of the registry, or infinity if none was measured. Use it where no trial can measure the registry afterwards,
+ * as for a new node's pull.
+ */
 export function recentRate(samples: readonly RateSample[], nowMs: number): number {
   const recent = samples.filter(({ endMs }) => nowMs - endMs < sourcePolicy.forgetMs)
   const isKnown = recent.some(({ isMeasured }) => isMeasured)

@@ -60,7 +60,10 @@ const importFix = () => `import an archive with ${advice.command('import FILE')}
 /** The kubelet's backoff would otherwise delay the effect of a fix by up to five minutes. */
 const thenRetry = () => advice.either({ pod: '; then delete the pod to retry at once', host: '' })
 
-/** In Kubernetes, every pod may pull an import, so that is no fix for a private image. */
+/**
+ * In Kubernetes, every pod may pull an imported image. Importing a private image would expose it, so the fix suggests an import only if
+ * the image may be public.
+ */
 function waitOrImport({ repository, puller }: Circumstances): string {
   const wait = 'wait for the registry'
   const mayBePrivate = repository?.isPrivate || puller?.secrets.length
@@ -71,7 +74,8 @@ function waitOrImport({ repository, puller }: Circumstances): string {
 }
 
 /**
- * A reason describes the last attempt, and never the registry's current state, about which another node may know better.
+ * Explains a failed pull. The reason describes only what happened in the last attempt. It never states whether the registry is down
+ * now, because another node may have newer information about that.
  * @param state the registry's current state on this node, which may have changed since the failure
  */
 export function diagnose(

@@ -97,7 +97,8 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
  */
 export function mayDependOnCredentials(check: TagCheck, hasTimedOut: boolean): boolean {
   if (check.hasLogin) return true
-  // Containerd sends credentials only after a challenge. A firewall's refusal, unlike the registry's, may hide one from Starling.
+  // Containerd sends credentials only after a challenge. If the registry itself has refused Starling without one, credentials make no
+  // difference. If the refusal may come from a firewall, containerd may get past it and receive a challenge that Starling has not seen.
   if (check.state === 'refused' || check.state === 'missing') return check.refusedBy === undefined
   return check.state === 'undecided' && !hasTimedOut
 }

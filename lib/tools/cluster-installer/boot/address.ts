@@ -20,7 +20,7 @@ export function parseBootAddress(text: string): BootAddress {
     new StarlingError('USAGE', `invalid --address ${JSON.stringify(text)}`, { hint })
   if (host === undefined || isWildcardIp(host) || port === 0)
     throw refuse('use HOST or HOST:PORT, such as 10.0.0.5 or mirror.example.com:5005')
-  // The test runs in a pod, which would resolve this name.
+  // Containerd cannot resolve the name of a Service. The test of the address would not notice that, because it runs in a pod.
   if (/\.svc(?:\.|$)/.test(host))
     throw refuse("containerd does not use the cluster's DNS, so use a name that the nodes resolve")
   return { host, port }

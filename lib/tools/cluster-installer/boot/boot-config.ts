@@ -37,7 +37,10 @@ interface ServiceObject extends KubeObject {
   }
 }
 
-/** A fixed address may be that of one tested node, which reaches it despite any firewall. */
+/**
+ * The address is tested from several nodes. A fixed address may belong to one of them, and that node would reach it even if a firewall
+ * blocked all others.
+ */
 const maxTestedNodes = 3
 /** The kubelet updates a mounted Secret within two minutes. */
 const deliveryMs = 150_000

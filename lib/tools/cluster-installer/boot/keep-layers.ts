@@ -10,8 +10,9 @@ const editorFile = '/run/starling-keep-layers'
 const unitDir = '/run/systemd/system/containerd.service.d'
 
 /**
- * A script that edits config.toml, and succeeds only if it has changed it. Containerd itself must confirm that the new file differs in
- * nothing else. From 2.1, discarding also selects the local pull, without which a `config_path` with two directories is not read.
+ * A script that edits config.toml, and succeeds only if it has changed it. It installs the new file only if `containerd config dump`
+ * shows no other difference. From containerd 2.1, `discard_unpacked_layers` also makes CRI pull locally instead of through the transfer
+ * service, which does not read a `config_path` with two directories. So the script also sets `use_local_image_pull`.
  */
 const editor = String.raw`file=${plainFile}
 dump() { containerd --config "$1" config dump 2>/dev/null | grep -v '^imports'; }

@@ -1,6 +1,7 @@
-// The shell script for a node pool's user data. It decides on the node, whose files may differ from those of all running nodes.
-//
-// The entry goes into `_default` alone. A directory for one registry would hide a `_default` that another tool writes later.
+// The shell script for a node pool's user data. The script itself examines the new node's files, because they may differ from those of
+// all running nodes.
+// It writes the boot entry only into `_default`. If it created a directory for one registry, containerd would ignore for that registry
+// any `_default` that another tool writes later.
 
 import { plainFile } from '../../../adapters/containerd-config/containerd-files.ts'
 import { bootKeyName } from '../../../adapters/hosts-toml/boot-hosts.ts'

@@ -9,8 +9,10 @@ export const talosVersions = { registries: '1.12.0', customization: '1.14.0' } a
 export const talosLayerSetting = `[plugins."${criPlugins.images}"]\n  discard_unpacked_layers = false\n`
 
 /**
- * A patch for the machine configuration. Its documents have names of their own, except the mirror `*`.
- * @param keepsLayers earlier versions have one file for all changes to CRI, and fail to boot if two patches create it
+ * A patch for the machine configuration. Its documents have unique names, so that they replace none of the operator's, except for the
+ * mirror `*`.
+ * @param keepsLayers adds the document that makes containerd keep its layers. Earlier versions of Talos lack that document: they have
+ * one file for all changes to CRI, and fail to boot if two patches create it.
  */
 export function talosPatch(address: string, key: BootKey, keepsLayers: boolean): string {
   const documents = [

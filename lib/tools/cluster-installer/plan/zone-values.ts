@@ -9,8 +9,9 @@ function zonesOf(nodes: readonly KubeNode[], { zoneLabel }: ChartValues): Map<st
 }
 
 /**
- * If the Nodes are in several zones, a new release reads them, because traffic between zones is often billed. Kept copies stay in their
- * zone by default, so an image on a zone's only node would then have no second copy. In that case, copies may cross zones.
+ * If the Nodes are in several zones, a new release makes Starling read their zone labels, because traffic between zones is often
+ * billed. By default, kept copies stay in their zone, so an image on a zone's only node would get no second copy. If a zone has only
+ * one node, the values therefore also let copies cross zones.
  */
 export function initialZoneValues(nodes: readonly KubeNode[], values: ChartValues): ChartValues {
   const zones = [...zonesOf(nodes, values).values()]

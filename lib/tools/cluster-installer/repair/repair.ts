@@ -102,7 +102,10 @@ export async function repairCluster(
   }
 }
 
-/** Kept copies also download the layers of public images. A repair then finds them on its node or on a peer. */
+/**
+ * Returns the layers that the repair had planned to download from the registry, but did not. Nodes download the layers of public images
+ * for their kept copies too, so the repair may have found them on its node or on a peer.
+ */
 function downloadedMeanwhile(
   repaired: readonly IncompleteImage[],
   restored: readonly MissingLayer[],

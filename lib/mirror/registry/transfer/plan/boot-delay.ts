@@ -6,13 +6,19 @@ import { downloadSlots } from '../../../../base/core/lookup.ts'
 /** Containerd unpacks gzip layers at about this rate, so a faster registry would gain little. A measured rate may be lower. */
 export const assumedRegistryRate = 25 * 2 ** 20
 
-/** A pull may be 10 s late. The other half is for the data that is still in the buffers when a response ends. */
+/**
+ * A pull may end at most 10 s later than without Starling. The serving node allows only half of that, because the client must still
+ * receive the buffered data after the node has ended a slow response.
+ */
 export const maxDelayMs = 5000
 
 /** A response's rate is averaged over this time, which is also the default timeout for a stalled peer. */
 const windowMs = 2000
 
-/** A pause between two requests counts as a delay for as long as the previous body could need at this rate. */
+/**
+ * Between two requests, the client may still be receiving the previous body from the buffers, or it may be idle. The pause counts as a
+ * delay only up to the time that the previous body would need at this rate.
+ */
 const slowestRate = 32 * 2 ** 10
 
 /**
@@ -61,9 +67,10 @@ export class ConnectionDelay {
   }
 
   /**
-   * Whether the pull is too late, or will be at the end of this body.
+   * Whether the pull is already more than `maxDelayMs` later than a pull from the registry, or will be at the end of this body.
    * @param registryRate in bytes per second. With 0, the registry cannot serve the blob, so no delay is too long.
-   * @param responses the number that will share the link. Each one that ends speeds up the rest, so only the excess is too late.
+   * @param responses the number of responses that will share the link. Each one that is sent to the registry leaves more bandwidth for
+   * the rest, so pass the current number: the rest may then be in time.
    */
   isTooLate(registryRate: number, remainingBytes = 0, responses = 1): boolean {
     if (registryRate === 0) return false

@@ -1,4 +1,5 @@
-// A repair works on builds, but `status` counts names. This converts the one into the other, so that all commands report the same number.
+// A repair handles builds (digests), but `status` counts image names. This file converts a repair's builds into those names, so that
+// all commands report the same number of images.
 
 import type { ImageView } from '../../../../base/core/ops-view.ts'
 import { type ImageOutlook, outageReadiness } from '../../../../base/core/outage-readiness.ts'
@@ -12,7 +13,10 @@ export interface ImageCount {
   readonly otherBuilds: readonly string[]
 }
 
-/** A node learns of an image's use and layers some time after its start, so the survey's result replaces its outlook. */
+/**
+ * Marks an image that the repair's survey has found incomplete. The survey overrides the node's own report, because a node that has
+ * just started does not know yet which images are in use or lack layers.
+ */
 const asIncomplete = ({ reference, withoutRegistry }: ImageOutlook): ImageOutlook => ({
   reference,
   inUse: true,
