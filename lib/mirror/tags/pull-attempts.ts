@@ -77,6 +77,8 @@ interface History {
   failed: FailedRound[]
   /** How long containerd has last taken from the first entry to the second. */
   registryMs: number
+  /** By UID, when a pod's retry is due if its attempts have ended at a web page. Containerd does not request a page that it has stored. */
+  pageRetries: Map<string, number>
 }
 
 /** Containerd tries the registry twice before the second entry and once after it. The estimate has a margin of half that last try. */
@@ -128,11 +130,9 @@ export class PullAttempts {
   }
 
   /** Call when an attempt fails after it has resolved its tag: the registry has not served a part, or has sent a web page. */
-  downloadFailed({ registry, repository }: BlobName): void {
-    const original = this.#options.originalOf(registry, repository)
-    for (const history of this.#histories.values()) {
-      const { name, round } = history
-      if (name.registry !== registry || name.repository !== original || !round.isPending) continue
+  downloadFailed(part: BlobName): void {
+    for (const history of this.#pendingIn(part)) {
+      const { round } = history
       const nowMs = this.#options.clock.monotonicMs()
       // The failed request names only the repository, so it could belong to the pull of any of its tags. A pull that began this long
       // ago has probably succeeded, and is skipped.
@@ -140,6 +140,12 @@ export class PullAttempts {
       this.#withhold(round)
       this.#fail(history, nowMs)
     }
+  }
+
+  /** Call when containerd requests a part that is no web page. If the cluster's build was withheld, the registry has accepted an attempt. */
+  downloadBegan(part: BlobName): void {
+    for (const { round, pageRetries } of this.#pendingIn(part))
+      if (round.retryDueMs !== undefined) pageRetries.clear()
   }
 
   /** Whether containerd's last failure took as long as a timeout, which no refusal does. */
@@ -150,8 +156,9 @@ export class PullAttempts {
   /**
    * Whether the registry has refused all credentials of the pod that is pulling. If not, the caller must withhold the cluster's build.
    * Never rejects.
+   * @param endsAtPage a refused attempt ends at a web page, so only the pod's status may show its failure
    */
-  async hasTriedAll(name: PulledName): Promise<boolean> {
+  async hasTriedAll(name: PulledName, endsAtPage = false): Promise<boolean> {
     const history = this.#historyOf(name)
     const { round, failed } = history
     const waiting = await this.#waitingPods(name)
@@ -164,10 +171,16 @@ export class PullAttempts {
     // A pod's status may show an old failure, from before the registry began to refuse the pod. So the status proves a retry only once
     // the back-off after a refusal that Starling has seen has passed.
     const dueMs = failed[0]?.dueMs ?? round.retryDueMs ?? Infinity
-    const hasBackedOff = round.isRetry || (refused.size > 0 && this.#options.clock.monotonicMs() >= dueMs)
+    const nowMs = this.#options.clock.monotonicMs()
+    const pageDueMs = ({ uid }: PodFacts) => history.pageRetries.get(uid) ?? nowMs + backOffMs
+    const hasBackedOff =
+      round.isRetry ||
+      (refused.size > 0 && nowMs >= dueMs) ||
+      (endsAtPage && waiting.some((pod) => hasFailedPull(pod, name) && nowMs >= pageDueMs(pod)))
     if (hasBackedOff && !waiting.some(isNew)) return true
     this.#withhold(round)
     for (const { uid } of waiting) round.pods.add(uid)
+    if (endsAtPage) history.pageRetries = new Map(waiting.map((pod) => [pod.uid, pageDueMs(pod)]))
     return false
   }
 
@@ -200,9 +213,18 @@ export class PullAttempts {
       round: newRound(this.#options.clock.monotonicMs()),
       failed: [],
       registryMs: 0,
+      pageRetries: new Map(),
     }
     this.#histories.set(keyOf(name), history)
     return history
+  }
+
+  /** The names in a part's repository whose latest attempt has not failed. */
+  #pendingIn({ registry, repository }: BlobName): History[] {
+    const original = this.#options.originalOf(registry, repository)
+    return [...this.#histories.values()].filter(
+      ({ name, round }) => name.registry === registry && name.repository === original && round.isPending,
+    )
   }
 
   #begin(history: History): void {

@@ -43,7 +43,7 @@ export interface TagServices {
   /** Decides who resolves a tag under `resolveTags: current`. */
   readonly resolver: TagResolver
   readonly pulls: TagPulls
-  readonly attempts: Pick<PullAttempts, 'observe' | 'downloadFailed' | 'refusalOf'>
+  readonly attempts: Pick<PullAttempts, 'observe' | 'downloadBegan' | 'downloadFailed' | 'refusalOf'>
   readonly failures: FailedPulls
   readonly pages?: Pick<RegistryPages, 'requested'>
   readonly namespaces?: Pick<NamespaceAccess, 'authorize'>

@@ -11,7 +11,7 @@ const maxRegistries = 1_024
  * status 200, so it fails without a request to the second entry. The page may also come from a filter that only Starling meets.
  */
 export class RegistryPages {
-  /** The registries whose last check has found a page, with the time at which containerd has last requested one. */
+  /** The registries whose last complete check has found a page, with the time at which containerd has last requested one. */
   readonly #known = createLru<string, { requestedMs: number }>(maxRegistries)
   readonly #isStored: (registry: string, page: Digest) => boolean
   readonly #clock: Clock
@@ -29,10 +29,9 @@ export class RegistryPages {
   /** Records a check, and returns whether containerd has met its page. Without a probe, the first pull after a page appears is left to containerd. */
   checked(registry: string, check: TagCheck): boolean {
     const known = this.#known.get(registry)
-    this.#known.set(
-      registry,
-      'page' in check ? (known ?? { requestedMs: Number.NEGATIVE_INFINITY }) : undefined,
-    )
+    if ('page' in check) this.#known.set(registry, known ?? { requestedMs: Number.NEGATIVE_INFINITY })
+    // The check of a private image stops at the login, so its lack of a page shows no recovery.
+    else if (!check.hasLogin || check.state === 'served') this.#known.delete(registry)
     if ('isPageProbed' in check) return true
     if (known === undefined || !('page' in check)) return false
     // Containerd does not download a page again that it has stored.

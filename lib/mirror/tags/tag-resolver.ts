@@ -200,7 +200,8 @@ export class TagResolver {
     const isUnverified = check.state === 'undecided' && !check.isLate && recheck !== undefined
     const known = isUnverified ? await within(tagCheckMs, recheck(name)).catch(() => check) : check
     return (
-      mayDependOnCredentials(known, attempts.hasTimedOut(pulled)) && !(await attempts.hasTriedAll(pulled))
+      mayDependOnCredentials(known, attempts.hasTimedOut(pulled)) &&
+      !(await attempts.hasTriedAll(pulled, 'page' in known))
     )
   }
 

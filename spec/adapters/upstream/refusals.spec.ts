@@ -129,3 +129,14 @@ it('a web site proves no outage of a registry that responds to containerd, but n
     cases.map(([, , hasLogin]) => hasLogin),
   )
 })
+
+it("keeps a registry's page in mind while other checks stop at its login", async (t) => {
+  const site = await setUp(t, [withTokens(token, status(429)), sends(200, 'text/html')])
+  const [withPage, atLogin] = [await site.check({}), await site.check({ stopsAtLogin: true })]
+  const served = await (await setUp(t, [withTokens(token, serves)])).check({})
+  const pages = new RegistryPages(() => true, systemClock)
+  assert.deepEqual(
+    [withPage, atLogin, withPage, served, withPage].map((check) => pages.checked(name.registry, check)),
+    [false, false, true, false, false],
+  )
+})

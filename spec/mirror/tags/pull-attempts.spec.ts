@@ -198,3 +198,28 @@ it("a failed download does not count for the repository's earlier pull", async (
   state.nowMs += 10_000
   assert.deepEqual([await attempt(false), await attempt(true)], [undefined, 'registry'])
 })
+
+describe('a refusal that ends at a web page, which containerd has stored and does not request again', () => {
+  async function pullTwice(between: (attempts: PullAttempts) => void, hasFailed = true) {
+    const { state, attempts, factsOf } = createNode({ listsPods: true })
+    const attempt = async () => {
+      const lookUp = async () => ({ found: await attempts.hasTriedAll(name, true) })
+      return (await attempts.observe(name, 'first', lookUp)).found
+    }
+    state.others = [factsOf('pod', 'team', false)]
+    assert.deepEqual([await attempt(), await attempt()], [false, false])
+    between(attempts)
+    state.nowMs += 10_000
+    state.others = [factsOf('pod', 'team', hasFailed)]
+    return attempt()
+  }
+
+  it("costs one back-off, which the pod's status shows", async () => {
+    assert.deepEqual([await pullTwice(() => {}), await pullTwice(() => {}, false)], [true, false])
+  })
+
+  it('is not assumed if the pull has failed after the registry accepted a secret', async () => {
+    const part = { ...name, digest: 'sha256:a' as never }
+    assert.equal(await pullTwice((attempts) => attempts.downloadBegan(part)), false)
+  })
+})
