@@ -25,7 +25,7 @@ cp -p $file $file.new && awk -v pull="$pull" '
   pull == "" || !/^[ \t]*use_local_image_pull/ { print }
   pull != "" && /^[ \t]*\[.*${criPlugins.images}.[ \t]*\]/ { print pull; found = 1 }
   END { if (pull != "" && !found) print "[plugins.\"${criPlugins.images}\"]\n" pull }' $file >$file.new &&
-  [ "$(dump $file.new)" = "$wanted" ] && cp -p $file ${backupFile} && mv -f $file.new $file && exit
+  [ "$(dump $file.new)" = "$wanted" ] && cp -p $file ${backupFile} && mv -f $file.new "$(readlink -f $file)" && exit
 rm -f $file.new
 echo "starling: cannot edit $file; set discard_unpacked_layers = false yourself" >&2
 exit 1`
@@ -47,7 +47,7 @@ EDITOR
   sh ${editorFile} && systemctl is-active -q containerd 2>/dev/null || return 0
   timeout 60 systemctl restart containerd && return
   rm -f ${unitDir}/starling-boot.conf
-  mv -f ${backupFile} ${plainFile}
+  mv -f ${backupFile} "$(readlink -f ${plainFile})"
   systemctl daemon-reload
   systemctl reset-failed containerd
   systemctl restart --no-block containerd
