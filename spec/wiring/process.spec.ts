@@ -8,6 +8,7 @@ import { it, type TestContext } from 'node:test'
 import type { ClusterHealthView } from '../../lib/base/core/activity-view.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { OutageReadiness } from '../../lib/base/core/outage-readiness.ts'
+import { reserveAddress } from '../support/cluster/network.ts'
 import { opsGet, opsJson } from '../support/cluster/ops-client.ts'
 import { eventually } from '../support/eventually.ts'
 import { endBy, startOwned } from '../support/processes.ts'
@@ -104,6 +105,17 @@ changes(
     await becomes(() => a.view.peers().find(({ name }) => name === 'b')?.state, 'left')
   },
 )
+
+it('an agent with an external address reads its Node before it starts, and needs no reload', async (t) => {
+  const address = reserveAddress()
+  api.node.status.addresses = [{ type: 'ExternalIP', address }]
+  await b.write({ 'p2p.advertise': [b.address, `[\${NODE_EXTERNAL_IP}]:${ports.p2p}`] })
+  const options = ['--external-ip', '--peer-service=starling/nodes']
+  launch(t, b, ['agent', ...options], { NODE_EXTERNAL_IP: b.address })
+  await becomes(() => JSON.stringify(a.view.peers()).includes(`${address}:`), true)
+  const { body } = await opsGet(b.at('ops.sock'), '/api/v1/metrics', waits.timeoutMs)
+  assert.doesNotMatch(body, /^starling_reloads_total [1-9]/m)
+})
 
 it('an agent that cannot start removes its taint, and exits with an error', async (t) => {
   for (const [settings, exitCode] of [

@@ -13,9 +13,12 @@ import type { Endpoint, ExpectedNodes } from '../../base/core/peer.ts'
 import type { ListPods } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { createSystemRng, systemClock } from '../../base/system/clock.ts'
+import { within } from '../../base/system/within.ts'
 
 /** Starling starts without waiting for its Node object, so a long timeout delays nothing. It only ends requests that can never succeed. */
 const nodeTimeoutMs = 3_600_000
+/** After this time, a pod with an external address starts without it, and restarts its peer network when the address arrives. */
+const addressTimeoutMs = 20_000
 /** After this time a pod that cannot start exits, and tries again when the kubelet restarts it. */
 const failureTimeoutMs = 10_000
 
@@ -58,6 +61,15 @@ export class PodStartup {
     const address = externalIp === true ? await readExternalIp(options, signal) : ''
     if (address !== '') process.env.NODE_EXTERNAL_IP = address
     this.#isReadingNode = false
+  }
+
+  /**
+   * A node's certificates get their addresses when it starts, so a pod with an external address waits for its Node. Never rejects.
+   * @param variables the result of `exportVariables`
+   */
+  async waitForAddress(variables: Promise<void> | undefined): Promise<void> {
+    if (this.#options.externalIp === true && variables !== undefined)
+      await within(addressTimeoutMs, variables).catch(() => {})
   }
 
   /** Returns the peers that DNS cannot provide. Never throws. */

@@ -45,6 +45,7 @@ export async function runNode(
       // waiting for the variables from its Node object, and applies them when they arrive.
       const variables = pod?.exportVariables(log, signal)
       const { startNode } = await import('../../node/node.ts')
+      await pod?.waitForAddress(variables)
       const lateVariables = pod?.isReadingNode ? variables : undefined
       const current = pod === undefined ? config : await readConfig(configFile, role)
       const port = current.p2p.listen[0]?.port ?? 0
