@@ -347,9 +347,10 @@ describe('the views of a cluster during an incident', { skip }, () => {
     assert.match(await shell('kubectl starling status --cluster || true'), /^incident: +1 node/m)
     await second.boot()
     await clears(test)
-    await second.halt()
+    // The third machine's disk is too small for a second kept copy, so it is the one to delete.
+    await third.halt()
     await eventually(async () => (await causesOn(first))[0]?.code === 'NODE_MISSING', waiting)
-    await kubectl('delete', 'node', second.name)
+    await kubectl('delete', 'node', third.name)
     // Kubernetes takes up to a minute to delete the pods of a deleted Node.
     await clears(test, 2 * minuteMs)
   })

@@ -1,7 +1,7 @@
 // What containerd does with a `certs.d` (containerd, docs/hosts.md). It shares no code with Starling, and the gate compares it with containerd.
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { parse } from 'smol-toml'
 
@@ -42,9 +42,21 @@ function tablesIn(dir: string): [url: string, Table][] {
   return [['', { ca: files.map(({ name }) => name).filter((name) => name.endsWith('.crt')) }]]
 }
 
+/** Containerd fails a pull if it cannot open a path for any other reason than its absence. */
+function isLoop(path: string): boolean {
+  try {
+    statSync(path)
+    return false
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'ELOOP'
+  }
+}
+
 /** The hosts that containerd tries for a registry, in order. */
 export function endpointsOf(certsDir: string, registry: string): Endpoint[] {
-  const dir = [registry, '_default'].map((name) => join(certsDir, name)).find((path) => existsSync(path))
+  const dirs = [registry, '_default'].map((name) => join(certsDir, name))
+  const dir = dirs.find((path) => existsSync(path) || isLoop(path))
+  if (dir !== undefined && isLoop(join(dir, 'hosts.toml'))) return []
   return (dir === undefined ? [['', {}] as [string, Table]] : tablesIn(dir)).map(([url, table]) => {
     const paths = (value: unknown) => [value ?? []].flat(2).map((path) => resolve(dir ?? '', String(path)))
     const headers = Object.entries(table.header ?? {}).map(([name, value]) => [
