@@ -29,7 +29,8 @@ export function suggest(word: string, words: readonly string[]): string | undefi
     const known = plain(candidate)
     const isPrefix =
       Math.min(wanted.length, known.length) >= 3 && (wanted.startsWith(known) || known.startsWith(wanted))
-    const distance = isPrefix ? 1 : editDistance(wanted, known)
+    // A shared prefix ranks between one typo and two, so that `bootstarp` suggests `bootstrap` and not `boot`.
+    const distance = Math.min(isPrefix ? 1.5 : Infinity, editDistance(wanted, known))
     if (distance < bestDistance) {
       best = candidate
       bestDistance = distance

@@ -16,6 +16,10 @@ describe('a suggestion', () => {
     })
   }
 
+  it('prefers a single typo to a shared prefix', () => {
+    assert.equal(suggest('bootstarp', ['boot', 'bootstrap']), 'bootstrap')
+  })
+
   it('is omitted without a close match', () => {
     assert.equal(suggest('colour', ['listen', 'workers']), undefined)
     assert.equal(suggest('x'.repeat(100_000), ['listen']), undefined)
