@@ -78,7 +78,7 @@ describe('a serving node', () => {
   })
 
   it('leads no download of an image that the cluster lacks', async () => {
-    const flights = () => serving.metric('starling_flight_messages_total')
+    const flights = () => serving.metric('starling_flight_claims_total')
     const before = await flights()
     assert.equal(await pull(await registry.push()), 'registry')
     assert.equal(await flights(), before)
