@@ -212,6 +212,7 @@ export async function startHistories() {
       }
       erasers = [...(isSeen ? [] : erasers), eraserOf(step, control)]
       for (const dir of [control, managed]) operate(dir, step, number, caPem)
+      if ('in' in step && step.in === 'all') passClockTick(join(root, 'clock'))
       isSeen = false
     }
 
@@ -224,6 +225,16 @@ export async function startHistories() {
   }
 
   return { play, [Symbol.asyncDispose]: () => folder[Symbol.asyncDispose]() }
+}
+
+/** Starling orders the changes of two files by their times, which are equal within one tick of the file system's clock. */
+function passClockTick(path: string): void {
+  const now = () => {
+    fs.writeFileSync(path, 'tick')
+    return fs.statSync(path).ctimeMs
+  }
+  const start = now()
+  while (now() < start + 0.01);
 }
 
 /**
