@@ -9,7 +9,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.13.0"
+    app.kubernetes.io/version: "0.14.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   hard: {pods: 1M}
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.13.0"
+    app.kubernetes.io/version: "0.14.0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -38,7 +38,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.13.0"
+    app.kubernetes.io/version: "0.14.0"
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -88,7 +88,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.13.0"
+    app.kubernetes.io/version: "0.14.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
@@ -102,7 +102,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.13.0"
+    app.kubernetes.io/version: "0.14.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "starling"}
 subjects:
@@ -118,7 +118,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.13.0"
+    app.kubernetes.io/version: "0.14.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -139,7 +139,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.13.0"
+    app.kubernetes.io/version: "0.14.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     starling/keys-outside-release: "true"
@@ -162,7 +162,7 @@ spec:
       labels:
         app.kubernetes.io/name: starling
         app.kubernetes.io/instance: "starling"
-        app.kubernetes.io/version: "0.13.0"
+        app.kubernetes.io/version: "0.14.0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: starling
@@ -206,7 +206,7 @@ spec:
           type: spc_t
       containers:
         - name: starling
-          image: "starling:0.13.0"
+          image: "starling:0.14.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
