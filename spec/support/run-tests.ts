@@ -19,7 +19,7 @@ import { readSource } from './test-run/dependencies.ts'
 import { envOf, groupsOf, hasRepetitions, nodeFlagsOf, type TestGroup } from './test-run/groups.ts'
 import { type RunnerOptions, readOptions } from './test-run/options.ts'
 import { checksForPrograms, installMissingPackages, packagesOf } from './test-run/packages.ts'
-import { type FileResult, type NameFilter, runFile } from './test-run/run-file.ts'
+import { type FileResult, type NameFilter, runFile, runTogether } from './test-run/run-file.ts'
 import { runConcurrently } from './test-run/schedule.ts'
 import { findSpecs, folderOf, schedulingOf, startsNodes, tierOf } from './test-run/spec-names.ts'
 import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
@@ -52,25 +52,36 @@ async function runChecks(): Promise<Part[]> {
   ]
 }
 
-async function runAndTell(file: string, group: TestGroup, filter: NameFilter): Promise<FileResult> {
+async function runBatch(
+  files: readonly string[],
+  group: TestGroup,
+  filter: NameFilter,
+): Promise<FileResult[]> {
+  const [first = ''] = files
   const { timeoutMs, isBackground } = group
-  const result = await runFile(file, timeoutMs, {
-    ...filter,
-    isBackground,
-    nodeFlags: nodeFlagsOf(file),
-    env: envOf(file),
-  })
+  const options = { isBackground, nodeFlags: nodeFlagsOf(first), env: envOf(first) }
+  const results =
+    files.length > 1
+      ? await runTogether(files, timeoutMs, options)
+      : [await runFile(first, timeoutMs, { ...filter, ...options })]
+  for (const result of results) report(result)
+  return results
+}
+
+function report(result: FileResult): void {
   appendFileSync(resultsFile, `${JSON.stringify(result)}\n`)
   const failures = describeFailures(result)
   const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}, ${seconds(result.cpuMs)} of CPU time`
-  print(`${failures === '' ? '✓' : '✗'} ${file} (${outcome})`)
+  print(`${failures === '' ? '✓' : '✗'} ${result.file} (${outcome})`)
   if (failures !== '') print(failures)
-  return result
 }
 
 /** @returns one part per directory, with the total duration of its files */
-async function runGroup(group: TestGroup, run: (file: string) => Promise<FileResult>): Promise<Part[]> {
-  const files = await runConcurrently(group.files, group.concurrency, run)
+async function runGroup(
+  group: TestGroup,
+  run: (batch: readonly string[]) => Promise<FileResult[]>,
+): Promise<Part[]> {
+  const files = (await runConcurrently(group.batches, group.concurrency, run)).flat()
   return [...Map.groupBy(files, ({ file }) => folderOf(file))]
     .map(([name, members]) => {
       const durationMs = members.reduce((sum, file) => sum + file.durationMs, 0)
@@ -168,10 +179,11 @@ async function main(): Promise<void> {
   mkdirSync(dirname(resultsFile), { recursive: true })
   if (!options.rest) writeFileSync(resultsFile, '')
   const running: Promise<Part[]>[] = []
-  for (const group of groupsOf(specs, waiting)) {
-    const result = runGroup(group, async (file) => {
-      if (waiting.has(file)) await installed
-      return runAndTell(file, group, options)
+  const mayShare = isGate && options.only === undefined && options.except === undefined
+  for (const group of groupsOf(specs, waiting, mayShare)) {
+    const result = runGroup(group, async (batch) => {
+      if (batch.some((file) => waiting.has(file))) await installed
+      return runBatch(batch, group, options)
     })
     running.push(result)
     if (!group.isBackground) await result

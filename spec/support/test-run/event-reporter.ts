@@ -12,16 +12,20 @@ export interface TestResult {
   readonly line: number | undefined
 }
 
-/** The last line of a file's report. */
+/** The last line of a file's report. Both values count from the start of the process. */
 export interface FileUsage {
   readonly cpuMs: number
+  readonly uptimeMs: number
 }
 
 /** The CPU time of this process, and of the descendants whose end it has awaited: fields 14 to 17 of proc_pid_stat(5). */
-function usage(): FileUsage {
+export function usage(): FileUsage {
   const stat = readFileSync('/proc/self/stat', 'utf8')
   const ticks = stat.slice(stat.lastIndexOf(')')).split(' ').slice(12, 16)
-  return { cpuMs: ticks.reduce((sum, value) => sum + 10 * Number(value), 0) }
+  return {
+    cpuMs: ticks.reduce((sum, value) => sum + 10 * Number(value), 0),
+    uptimeMs: 1000 * process.uptime(),
+  }
 }
 
 interface EventData {
@@ -62,8 +66,8 @@ function resultOf(type: string, data: EventData, path: readonly string[]): TestR
   return { ...base, outcome: 'failed', detail: describeFailure(error) }
 }
 
-/** A reporter for node:test: each result is written as one line of JSON (see `TestResult`). */
-export default async function* eventReporter(source: AsyncIterable<TestEvent>): AsyncGenerator<string> {
+/** The results among the events of node:test. */
+export async function* resultsOf(source: AsyncIterable<TestEvent>): AsyncGenerator<TestResult> {
   const names: string[] = []
   for await (const event of source) {
     const data = event.data as unknown as EventData
@@ -76,8 +80,13 @@ export default async function* eventReporter(source: AsyncIterable<TestEvent>): 
       process.stderr.write(`${event.data.message}\n`)
     if (event.type === 'test:pass' || event.type === 'test:fail') {
       const result = resultOf(event.type, data, [...names.slice(0, data.nesting), data.name])
-      if (result !== undefined) yield `${JSON.stringify(result)}\n`
+      if (result !== undefined) yield result
     }
   }
+}
+
+/** A reporter for node:test: each result is written as one line of JSON (see `TestResult`). */
+export default async function* eventReporter(source: AsyncIterable<TestEvent>): AsyncGenerator<string> {
+  for await (const result of resultsOf(source)) yield `${JSON.stringify(result)}\n`
   yield `${JSON.stringify(usage())}\n`
 }

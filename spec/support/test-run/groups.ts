@@ -4,9 +4,10 @@ import { folderOf, schedulingOf, startsNodes, tierOf } from './spec-names.ts'
 
 /** Spec files that run together. */
 export interface TestGroup {
-  readonly files: readonly string[]
+  /** The files of each process. */
+  readonly batches: readonly (readonly string[])[]
   readonly concurrency: Concurrency
-  /** A file that takes longer fails. */
+  /** A process that takes longer fails. */
   readonly timeoutMs: number
   /** The group runs beside all others, with only the CPU time that they leave unused. */
   readonly isBackground?: boolean
@@ -34,6 +35,22 @@ const readHelpers = dependencyReader((path) =>
 /** Whether the gate runs only a part of the file, so that `--release` runs all of it. */
 export const hasRepetitions = (file: string): boolean => readHelpers([file]).has('spec/support/scope.ts')
 
+const readSpecCode = dependencyReader((path) => (path.startsWith('spec/') ? readSource(path) : undefined))
+
+/** Code that changes its process for good, such as its environment or its modules. */
+const changesProcess =
+  /replaceModule|syncBuiltinESMExports|process\.chdir|process\.env(\.\w+|\[.*\]) =[^=]|assign\(process\.env/
+/** A module is evaluated once, so such a hook in a helper would apply only to the first file that imports it. */
+const hasTopLevelHook = /^(before|after)(Each)?\(/m
+
+/** Whether the file can share a process with other files of its directory. */
+export function canShareProcess(file: string): boolean {
+  if (tierOf(file) !== 'quick' || startsNodes(file) || schedulingOf(file) !== undefined) return false
+  return readSpecCode([file])
+    .entries()
+    .every(([path, text]) => !changesProcess.test(text) && (path === file || !hasTopLevelHook.test(text)))
+}
+
 function groupOf(file: string) {
   const scheduling = schedulingOf(file)
   if (scheduling === 'alone' || scheduling === 'background') return scheduling
@@ -41,26 +58,41 @@ function groupOf(file: string) {
   return startsNodes(file) && tierOf(file) !== 'quick' ? 'heavy' : 'light'
 }
 
-/** Sorts long files to the front, and files that wait for the installation to the end. */
-function inOrder(files: readonly string[], waiting: ReadonlySet<string>): string[] {
-  const rank = (file: string) => (waiting.has(file) ? 2 : 0) + (schedulingOf(file) === 'long' ? 0 : 1)
-  return files.toSorted((a, b) => rank(a) - rank(b))
+/** Sorts long files and shared processes to the front, and files that wait for the installation to the end. */
+function inOrder(batches: readonly string[][], waiting: ReadonlySet<string>): string[][] {
+  const rank = ([file = '', ...others]: readonly string[]) =>
+    (waiting.has(file) ? 2 : 0) + (schedulingOf(file) === 'long' || others.length > 0 ? 0 : 1)
+  return batches.toSorted((a, b) => rank(a) - rank(b))
 }
+
+const separately = (files: readonly string[]) => files.map((file) => [file])
 
 /**
  * Light specs run first, four at a time, because they mostly wait for timeouts and threads. The robustness suite follows without
  * other heavy specs, whose load would slow its nodes far more than its control. Those come next, two at a time or more while they
  * leave the cores idle, and then the specs that must run alone. Long simulations fill the gaps.
  * @param waiting the files that wait for the installation of programs
+ * @param mayShare whether quick specs of one directory share a process, which halves their CPU time
  */
-export function groupsOf(files: readonly string[], waiting: ReadonlySet<string>): TestGroup[] {
+export function groupsOf(
+  files: readonly string[],
+  waiting: ReadonlySet<string>,
+  mayShare: boolean,
+): TestGroup[] {
   const { background = [], light = [], faults = [], heavy = [], alone = [] } = Object.groupBy(files, groupOf)
+  const byProcess = Map.groupBy(light, (file) => (mayShare && canShareProcess(file) ? folderOf(file) : file))
+  // The last directory has the specs that wait longest for timeouts.
+  const lightBatches = [...byProcess.values()].toReversed()
   return [
-    { files: background, concurrency: { min: 2, max: 2 }, timeoutMs: 60 * 60_000, isBackground: true },
-    // The last directory has the specs that wait longest for timeouts.
-    { files: inOrder(light.toReversed(), waiting), concurrency: { min: 4, max: 6 }, timeoutMs: 4 * 60_000 },
-    { files: faults, concurrency: { min: 2, max: 2 }, timeoutMs: 25 * 60_000 },
-    { files: inOrder(heavy, waiting), concurrency: { min: 2, max: 4 }, timeoutMs: 25 * 60_000 },
-    { files: alone, concurrency: { min: 1, max: 1 }, timeoutMs: 10 * 60_000 },
+    {
+      batches: separately(background),
+      concurrency: { min: 2, max: 2 },
+      timeoutMs: 60 * 60_000,
+      isBackground: true,
+    },
+    { batches: inOrder(lightBatches, waiting), concurrency: { min: 4, max: 8 }, timeoutMs: 8 * 60_000 },
+    { batches: separately(faults), concurrency: { min: 2, max: 2 }, timeoutMs: 25 * 60_000 },
+    { batches: inOrder(separately(heavy), waiting), concurrency: { min: 2, max: 4 }, timeoutMs: 25 * 60_000 },
+    { batches: separately(alone), concurrency: { min: 1, max: 1 }, timeoutMs: 10 * 60_000 },
   ]
 }

@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { tempFolder } from '../temp-folder.ts'
-import { type FileResult, type NameFilter, runFile } from './run-file.ts'
+import { type FileResult, type NameFilter, runFile, runTogether } from './run-file.ts'
 import { describeFailures, printSummary, skipAnnotations } from './summary.ts'
 
 async function runSource(source: string, timeoutMs = 20_000, filter: NameFilter = {}): Promise<FileResult> {
@@ -90,5 +90,52 @@ describe('the test runner', { concurrency: true }, () => {
   it('fails a file that crashes after its tests', async () => {
     const file = await runSource(`test('fine', () => {}); process.on('exit', () => { process.exitCode = 7 })`)
     assert.match(file.problem ?? '', /exit code 7/)
+  })
+})
+
+describe('files that share a process', { concurrency: true }, () => {
+  /** Each file's outcomes, and whether it has a problem apart from them. */
+  async function runSources(sources: readonly string[], timeoutMs = 60_000) {
+    await using folder = await tempFolder('runner')
+    const files = sources.map((_, index) => join(folder.path, `${index}.spec.mjs`))
+    for (const [index, file] of files.entries())
+      await writeFile(file, `import { test, beforeEach } from 'node:test'\n${sources[index]}`)
+    const results = await runTogether(files, timeoutMs)
+    assert.deepEqual(
+      results.map(({ file }) => file),
+      files,
+    )
+    return results.map(({ results, problem }) => [
+      ...results.map(({ outcome }) => outcome),
+      ...(problem ? ['problem'] : []),
+    ])
+  }
+  const calls = (expected: number) =>
+    `test('t', () => { if ((globalThis.calls ?? 0) !== ${expected}) throw new Error() })`
+  const counting = `beforeEach(() => { globalThis.calls = (globalThis.calls ?? 0) + 1 })\n${calls(1)}`
+
+  it('keep their own hooks and results, and get a new process after a failure', async () => {
+    assert.deepEqual(await runSources([counting, calls(1), `${calls(2)}\n${calls(1)}`, calls(0)]), [
+      ['passed'],
+      ['passed'],
+      ['failed', 'passed'],
+      ['passed'],
+    ])
+  })
+
+  it('fail one at a time if they have no test, cannot be loaded, exit or have a late error', async () => {
+    const late = "test('t', () => void setTimeout(() => Promise.reject(new Error()), 20))"
+    assert.deepEqual(await runSources(['', 'throw new Error()', 'process.exit()', late, calls(0)]), [
+      ['problem'],
+      ['failed'],
+      ['problem'],
+      ['passed', 'problem'],
+      ['passed'],
+    ])
+  })
+
+  it('fail if a test ends the process after another has passed', async () => {
+    const exits = `${calls(0)}\ntest('u', () => new Promise(() => setTimeout(() => process.exit(), 200)))`
+    assert.deepEqual(await runSources([exits]), [['passed', 'problem']])
   })
 })

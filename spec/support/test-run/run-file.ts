@@ -58,20 +58,30 @@ function lowerPriority(pid: number): void {
   }
 }
 
-function parseReport(text: string): { results: TestResult[]; cpuMs: number } {
-  let cpuMs = 0
-  const results: TestResult[] = []
+/** The results of one file. `usage` is missing if the process ended before the file did. */
+interface Report {
+  readonly results: TestResult[]
+  usage?: FileUsage
+}
+
+/** One report for each finished file, and a last one for the rest. */
+function parseReports(text: string): [Report, ...Report[]] {
+  let current: Report = { results: [] }
+  const reports: [Report, ...Report[]] = [current]
   for (const line of text.split('\n')) {
     if (line === '') continue
     try {
       const entry = JSON.parse(line) as TestResult | FileUsage
-      if ('cpuMs' in entry) cpuMs = entry.cpuMs
-      else results.push(entry.detail === deferral ? { ...entry, outcome: 'deferred' } : entry)
+      if ('cpuMs' in entry) {
+        current.usage = entry
+        current = { results: [] }
+        reports.push(current)
+      } else current.results.push(entry.detail === deferral ? { ...entry, outcome: 'deferred' } : entry)
     } catch {
       // The last line from a killed process may be truncated.
     }
   }
-  return { results, cpuMs }
+  return reports
 }
 
 /**
@@ -83,35 +93,24 @@ export function userEnv(): NodeJS.ProcessEnv {
 }
 
 /**
- * Runs one spec file in its own process group. After `timeoutMs`, the file fails and gets SIGTERM, so that it can clean
- * up, and then SIGKILL.
+ * Runs Node.js in its own process group. After `timeoutMs`, the group gets SIGTERM, so that it can clean up, and then SIGKILL.
+ * @param argsFor returns the arguments that make the process write its reports to this path
  */
-export async function runFile(
-  file: string,
+async function runProcess(
+  argsFor: (resultsPath: string) => readonly string[],
   timeoutMs: number,
-  { only, except, isBackground, nodeFlags = [], env }: RunOptions = {},
-): Promise<FileResult> {
+  { isBackground, nodeFlags = [], env }: RunOptions,
+) {
   const startedMs = performance.now()
   counter += 1
   const resultsPath = join(tmpdir(), `starling-results-${process.pid}-${counter}.ndjson`)
-  const child = spawn(
-    process.execPath,
-    [
-      ...nodeFlags,
-      `--test-reporter=${join(import.meta.dirname, 'event-reporter.ts')}`,
-      `--test-reporter-destination=${resultsPath}`,
-      ...(only === undefined ? [] : [`--test-name-pattern=${RegExp.escape(only)}`]),
-      ...(except === undefined ? [] : [`--test-skip-pattern=${RegExp.escape(except)}`]),
-      file,
-    ],
-    {
-      cwd: projectDir,
-      detached: true,
-      stdio: ['ignore', 'pipe', 'pipe'],
-      // Kubernetes, containerd and their clients then spend less CPU time on garbage collection.
-      env: { ...compileCacheEnv, GOGC: '400', ...userEnv(), ...env },
-    },
-  )
+  const child = spawn(process.execPath, [...nodeFlags, ...argsFor(resultsPath)], {
+    cwd: projectDir,
+    detached: true,
+    stdio: ['ignore', 'pipe', 'pipe'],
+    // Kubernetes, containerd and their clients then spend less CPU time on garbage collection.
+    env: { ...compileCacheEnv, GOGC: '400', ...userEnv(), ...env },
+  })
   if (isBackground && child.pid !== undefined) lowerPriority(child.pid)
   const forget = onEarlyExit(() => endGroup(child, 'SIGTERM'))
   let output = ''
@@ -131,15 +130,66 @@ export async function runFile(
   clearTimeout(hard)
   endGroup(child, 'SIGKILL')
   forget()
-  const { results, cpuMs } = parseReport(await readFile(resultsPath, 'utf8').catch(() => ''))
+  const reports = parseReports(await readFile(resultsPath, 'utf8').catch(() => ''))
   await rm(resultsPath, { force: true })
-  const failedTests = results.some((result) => result.outcome === 'failed')
-  const problem = timedOut
-    ? `did not end within ${Math.round(timeoutMs / 1000)} s`
-    : results.length === 0
-      ? `ran no test (${signal ?? `exit code ${code}`})`
-      : code !== 0 && !failedTests
-        ? `ended with ${signal ?? `exit code ${code}`}`
-        : undefined
-  return { file, results, durationMs: performance.now() - startedMs, cpuMs, problem, output }
+  /** Why the process's last file, which has this report, failed apart from its tests. */
+  const problemOf = ({ results, usage }: Report) => {
+    const end = signal ?? `exit code ${code}`
+    if (timedOut) return `did not end within ${Math.round(timeoutMs / 1000)} s`
+    if (results.length === 0) return `ran no test (${end})`
+    const hasFailedTest = results.some(({ outcome }) => outcome === 'failed')
+    return hasFailedTest || (code === 0 && usage !== undefined) ? undefined : `ended with ${end}`
+  }
+  return { reports, problemOf, output, durationMs: performance.now() - startedMs }
+}
+
+/** Runs one spec file in its own process. The file fails after `timeoutMs`. */
+export async function runFile(
+  file: string,
+  timeoutMs: number,
+  options: RunOptions = {},
+): Promise<FileResult> {
+  const { only, except } = options
+  const argsFor = (resultsPath: string) => [
+    `--test-reporter=${join(import.meta.dirname, 'event-reporter.ts')}`,
+    `--test-reporter-destination=${resultsPath}`,
+    ...(only === undefined ? [] : [`--test-name-pattern=${RegExp.escape(only)}`]),
+    ...(except === undefined ? [] : [`--test-skip-pattern=${RegExp.escape(except)}`]),
+    file,
+  ]
+  const { reports, problemOf, output, durationMs } = await runProcess(argsFor, timeoutMs, options)
+  const { results, usage } = reports[0]
+  return { file, results, durationMs, cpuMs: usage?.cpuMs ?? 0, problem: problemOf(reports[0]), output }
+}
+
+/**
+ * Runs spec files one after another in one process, which loads and optimizes their common modules only once. A failure ends that
+ * process, and the remaining files get a new one. `timeoutMs` applies to each process.
+ */
+export async function runTogether(
+  files: readonly string[],
+  timeoutMs: number,
+  options: Omit<RunOptions, keyof NameFilter> = {},
+): Promise<FileResult[]> {
+  if (files.length === 0) return []
+  const argsFor = (resultsPath: string) => [
+    join(import.meta.dirname, 'shared-process.ts'),
+    resultsPath,
+    ...files,
+  ]
+  const { reports, problemOf, output, durationMs } = await runProcess(argsFor, timeoutMs, options)
+  const started = reports.slice(0, files.length).map((report, index, { length }) => {
+    const { results, usage = { cpuMs: 0, uptimeMs: durationMs } } = report
+    const before = reports[index - 1]?.usage ?? { cpuMs: 0, uptimeMs: 0 }
+    const isLast = index === length - 1
+    return {
+      file: files[index] as string,
+      results,
+      durationMs: usage.uptimeMs - before.uptimeMs,
+      cpuMs: Math.max(0, usage.cpuMs - before.cpuMs),
+      problem: isLast ? problemOf(report) : undefined,
+      output: isLast ? output : '',
+    }
+  })
+  return [...started, ...(await runTogether(files.slice(started.length), timeoutMs, options))]
 }

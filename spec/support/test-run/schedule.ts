@@ -31,10 +31,10 @@ export const watchIdleCores: IdleWatch = (onIdle) => {
  * idle or overload them while the files are busy.
  * @returns the results in order of completion
  */
-export async function runConcurrently<T>(
-  files: readonly string[],
+export async function runConcurrently<File, T>(
+  files: readonly File[],
   { min, max }: Concurrency,
-  run: (file: string) => Promise<T>,
+  run: (file: File) => Promise<T>,
   watchIdle: IdleWatch = watchIdleCores,
 ): Promise<T[]> {
   const waiting = [...files]
