@@ -23,6 +23,7 @@ import { digestOnDisk, ingestedBytes, type LabNode, madeUp, registry, skipLab } 
 import { imageOf, outlook, reports, sees } from './private-auto-nodes.ts'
 import {
   pull,
+  pullWithRetry,
   setPrivate,
   startDowngradingRegistry,
   startFailingRegistry,
@@ -246,8 +247,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     using emptied = await startFailingRegistry(world.lab, 404, /manifests|blobs/)
     for (const failure of [blocking, refusingTokens, emptied]) {
       route(failure)
-      // A refusal may concern only one of the pod's secrets, so it can cost one back-off.
-      await pull(second, name).catch(() => elapse(10_000, 'the back-off').then(() => pull(second, name)))
+      await pullWithRetry(second, name)
       assert.equal(await outlook(third, name), 'public')
     }
   })
@@ -336,20 +336,19 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     await Promise.all([sees(third, ours, first), sees(second, theirs, third)])
     await pull(third, ours)
     world.setRegistry('refusing')
-    for (const name of [old, theirs]) await pull(second, name)
+    await Promise.all([pullWithRetry(second, old), pull(second, theirs)])
     await eventually(async () => (await world.images(2)).every(({ tag }) => !tag.startsWith('_')))
-    await first.starling.stop()
-    await third.starling.stop()
+    for (const node of [first, third]) await node.starling.stop()
     third.starling.bin = bin
     await third.starling.start()
     await setPrivate(third.starling, 'credentials')
-    for (const [name, reason] of [
-      [kept, 'public'],
-      [ours, 'public-import'],
+    for (const [name, reason, pullAsKubelet] of [
+      [kept, 'public', pullWithRetry],
+      [ours, 'public-import', pull],
     ] as const) {
       await shows(second, name, reason)
-      await pull(second, name)
+      await pullAsKubelet(second, name)
     }
-    await assert.rejects(pull(second, closed))
+    await assert.rejects(pullWithRetry(second, closed))
   })
 })

@@ -12,6 +12,7 @@ import { trustFileNames } from '../../lib/base/config/trust-files.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { htpasswd, pullSecret as secret, startUpstreamRegistry } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, registry } from './containerd-lab.ts'
@@ -175,6 +176,11 @@ export type Recorder = Awaited<ReturnType<typeof startRecorder>>
 export async function pull({ containerd }: LabNode, name: string, credentials?: PullSecret): Promise<void> {
   using cri = openCri(containerd.socket)
   await cri.pull(name, credentials)
+}
+
+/** A refusal may concern only one of a pod's secrets, so Starling serves its build only after one back-off of the kubelet. */
+export function pullWithRetry(node: LabNode, name: string): Promise<void> {
+  return pull(node, name).catch(() => elapse(10_000, "the kubelet's back-off").then(() => pull(node, name)))
 }
 
 /** Changes `private` and any other keys on a running node, and waits for the reload. */
