@@ -6,7 +6,7 @@ import { version } from '../lib/base/system/version.ts'
 import { examples } from '../lib/tools/cli/context.ts'
 import { createInstaller } from '../lib/tools/cli/installer/main.ts'
 import { createProgram } from '../lib/tools/cli/main.ts'
-import { type PluginRunner, pluginCommands, upgradeWords } from '../lib/tools/cli/plugin-commands.ts'
+import { expectedWords, type PluginRunner, pluginCommands } from '../lib/tools/cli/plugin-commands.ts'
 import { helpOf } from './command-reference.ts'
 import { projectDir } from './project.ts'
 
@@ -123,7 +123,7 @@ function helpSections(path: string, command: Command, runner: PluginRunner): [st
   ]
 }
 
-/** One line for each word that the script recognizes: the word, and its runner, or `host` or `upgrade`. */
+/** One line for each word that the script recognizes: the word, and its runner, or `host`, or its intent. */
 function wordTable(): string {
   const program = createProgram(silent)
   const onHosts = program
@@ -134,7 +134,7 @@ function wordTable(): string {
   return [
     ...[...pluginCommands].map(([name, [runner]]) => `${name} ${runner}\n`),
     ...onHosts.map((name) => `${name} host\n`),
-    ...upgradeWords.map((word) => `${word} upgrade\n`),
+    ...[...expectedWords].map(([word, intent]) => `${word} ${intent}\n`),
   ].join('')
 }
 

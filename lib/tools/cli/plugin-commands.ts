@@ -39,5 +39,10 @@ export const pluginCommands: ReadonlyMap<string, readonly [runner: PluginRunner,
   ['version', ['pod', "Print the version of a node's pod"]],
 ])
 
-/** Words that users expect to be commands. Both programs point them to `install`. */
-export const upgradeWords: readonly string[] = ['upgrade', 'update']
+/** Words that users expect to be commands, each with its intent. Both programs name the command that does that. */
+export const expectedWords: ReadonlyMap<string, 'upgrade' | 'stop'> = new Map([
+  ['upgrade', 'upgrade'],
+  ['update', 'upgrade'],
+  ['stop', 'stop'],
+  ['disable', 'stop'],
+])

@@ -5,7 +5,7 @@ import { suggest } from '../../base/config/suggest.ts'
 import { advice } from '../../base/core/advice.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { CliContext } from './context.ts'
-import { pluginCommands, upgradeWords } from './plugin-commands.ts'
+import { expectedWords, pluginCommands } from './plugin-commands.ts'
 
 const wordsOf = (command: Command): string[] =>
   command.parent === null ? [command.name()] : [...wordsOf(command.parent), command.name()]
@@ -52,13 +52,18 @@ function unknownCommand(parent: Command, word: string): StarlingError {
     .createHelp()
     .visibleCommands(parent)
     .map((command) => command.name())
-  const others = parent.parent === null ? [...pluginCommands.keys(), ...upgradeWords] : []
+  const others = parent.parent === null ? [...pluginCommands.keys(), ...expectedWords.keys()] : []
   const nearest = suggest(word, [...own, ...others])
   const error = (guess: string, hint: string) =>
     new StarlingError('USAGE', `unknown command '${word}'${guess}`, { hint })
   if (nearest === undefined) return error('', `see ${helpLineOf(parent)}`)
   if (own.includes(nearest)) return error(` (Did you mean ${nearest}?)`, `see ${helpLineOf(parent)}`)
-  if (upgradeWords.includes(nearest))
+  if (expectedWords.get(nearest) === 'stop')
+    return error(
+      '',
+      `to stop Starling on a cluster, run ${advice.plugin('pause')}; on a standalone host, run systemctl stop starling`,
+    )
+  if (expectedWords.get(nearest) === 'upgrade')
     return error(
       '',
       `to upgrade a cluster, run ${advice.plugin('install')}; on a standalone host, install the new package, and run systemctl restart starling`,

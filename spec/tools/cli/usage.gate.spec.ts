@@ -96,6 +96,8 @@ describe('invalid usage', () => {
     [['pause'], / kubectl starling pause$/],
     [['rolback'], / kubectl starling rollback$/],
     [['upgrade'], / kubectl starling install;/],
+    [['stop'], / kubectl starling pause;/],
+    [['installer', 'install', '--version', '1.2.3'], / kubectl starling install --help$/],
     [
       ['trust', 'init', '--dir', 'x', '--node', 'a=b=c'],
       /^starling: --node "a=b=c": .*NAME=address,address$/,

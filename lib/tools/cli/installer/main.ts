@@ -31,7 +31,8 @@ export function createInstaller(context: CliContext): Command {
   addRepair(program, context)
   addBootConfig(program, context)
   addPodSteps(program, context)
-  return program
+  // Otherwise `install --version 1.2.3`, a habit from Helm, would print the plugin's version and succeed without installing.
+  return program.enablePositionalOptions()
 }
 
 /** Runs a command line that starts with `installer`. See `runProgram`. */
