@@ -70,7 +70,7 @@ export function createActivity(options: ActivityOptions): Activity {
       // In an outage, served bytes count only once their image reaches the store. If the store is an OCI image layout, no client's pull
       // ever reaches it, so the bytes must count immediately.
       isDown: (registry) => options.config().store.type === 'containerd' && upstream.health.isDown(registry),
-      isImport: (report) => options.importRequests?.has(report) === true,
+      isImport: (request) => options.importRequests?.has(request) === true,
       count,
     }),
   )

@@ -225,9 +225,9 @@ export const podName = object({ namespace: text, name: text }, 'PodName')
 
 /** The fields by which the views group and show a problem. No view derives them from the message. */
 export const problemParts = {
-  /** What is wrong, in a few words. Absent up to 0.13.0. */
+  /** The problem in a few words. Absent up to 0.13.0. */
   summary: optional(text),
-  /** Why it is wrong, with the actual values. Absent up to 0.13.0. */
+  /** Its reason, with the actual values. Absent up to 0.13.0. */
   cause: optional(text),
   /** The registry whose outage causes the problem. Absent up to 0.12.0. */
   registry: optional(text),

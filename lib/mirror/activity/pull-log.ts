@@ -171,26 +171,40 @@ export class PullLog {
   }
 
   #begin(report: RequestReport): TrackedRequest {
+    const id = ++this.#lastId
     const content = report.fromPeer ? undefined : report.content
-    const pull = content && this.#pullOf(report, content)
+    const pull = content && this.#pullOf(id, report, content)
     const part = content && pull && this.#partOf(pull, content)
-    return { id: ++this.#lastId, report, isRunning: true, pull, part, outcome: {} }
+    return { id, report, isRunning: true, pull, part, outcome: {} }
   }
 
-  #pullOf(report: RequestReport, { repository, kind, target }: ContentRequest): PullRecord {
+  #pullOf(id: number, report: RequestReport, { repository, kind, target }: ContentRequest): PullRecord {
     const { registry } = report
     const tag = isTag(target) ? target : undefined
     const latest = this.#pulls.findLast((one) => one.repository === repository && one.registry === registry)
     if (latest?.summary !== undefined) {
       latest.tag ??= tag
-      if (tag === undefined || tag === latest.tag) return latest
-      if (!this.running().some(({ pull }) => pull === latest)) this.#pause(latest)
-    } else if (latest !== undefined && isFromContainerd(report) && !report.lazy && !isStored(latest)) {
+      const isIdle = () => !this.running().some(({ pull }) => pull === latest)
+      const isRetry = repeatsName(latest, target, report) && isIdle()
+      if ((tag === undefined || tag === latest.tag) && !isRetry) return latest
+      if (isIdle()) this.#pause(latest)
+    } else if (latest !== undefined && report.lazy) {
+      // A lazy snapshotter reads the layers for as long as the image runs.
+      return latest
+    } else if (latest !== undefined && isFromContainerd(report) && !isStored(latest)) {
       // While containerd downloads layers slowly from the registry, it can pause for any time before its next request. So a request for
       // content by digest continues an unfinished pull, even after a pause.
       if (tag === undefined && (kind === 'blobs' || report.method === 'GET')) return latest
     }
-    const pull: PullRecord = { registry, repository, tag, lastMs: 0, parts: new Map(), summary: undefined }
+    const pull: PullRecord = {
+      id,
+      registry,
+      repository,
+      tag,
+      lastMs: 0,
+      parts: new Map(),
+      summary: undefined,
+    }
     this.#pulls.push(pull)
     return pull
   }
@@ -238,6 +252,16 @@ export class PullLog {
     pull.summary = undefined
     if (summary !== undefined) for (const one of this.#listeners) one.paused?.(pull, summary)
   }
+}
+
+/** Whether the request is for the tag or digest that began the pull, although the pull has since requested its content. */
+function repeatsName({ parts }: PullRecord, target: string, { startedAtMs }: RequestReport): boolean {
+  const [name, ...content] = parts.values().take(2)
+  return (
+    name?.kind === 'manifests' &&
+    name.target === target &&
+    content.some(({ request }) => (request?.report.startedAtMs ?? 0) < startedAtMs)
+  )
 }
 
 /** Starling's own commands send an ID, and may store nothing. */

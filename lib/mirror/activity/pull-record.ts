@@ -78,6 +78,8 @@ export class PullSummary {
 
 /** A local client's pull. A request names only its repository, so it belongs to the latest pull of that repository. */
 export interface PullRecord {
+  /** The ID of its first request. */
+  readonly id: number
   readonly registry: string | undefined
   readonly repository: string
   /** Undefined for a pull by digest. */

@@ -11,7 +11,7 @@ export interface PullTrafficOptions {
   /** Whether the registry is failing now. */
   readonly isDown: (registry: string) => boolean
   /** Whether the request is for an import, which saves no registry traffic. It is called for every report. */
-  readonly isImport: (report: RequestReport) => boolean
+  readonly isImport: (request: TrackedRequest) => boolean
   readonly count: (kind: TrafficKind, bytes: number) => void
 }
 
@@ -58,8 +58,9 @@ export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions
   }
 
   return {
-    requested({ report, part, isRunning }: TrackedRequest, newBytes: number) {
-      const kinds = isImport(report) || newBytes <= 0 ? [] : trafficKindsOf(report)
+    requested(request: TrackedRequest, newBytes: number) {
+      const { report, part, isRunning } = request
+      const kinds = isImport(request) || newBytes <= 0 ? [] : trafficKindsOf(report)
       for (const kind of kinds) add(kind, newBytes, report.registry, part, report.sizeBytes)
       if (part && !isRunning && report.method === 'GET' && !isTestRequest(report))
         noteResponse(part.download, report)

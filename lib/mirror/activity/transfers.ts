@@ -75,6 +75,7 @@ function transferView({ id, report, pull }: TrackedRequest, state: TransferView[
   const hasContent = report.status < 400
   return {
     id,
+    ...(pull && { pull: pull.id }),
     state,
     registry,
     repository,

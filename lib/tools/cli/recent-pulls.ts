@@ -2,12 +2,10 @@ import type { OpsClient } from '../../adapters/ops-client/client.ts'
 import type { TransferView } from '../../base/core/activity-view.ts'
 import { isRoutineMiss, type RequestReason } from '../../base/core/request-reason.ts'
 
-/** Requests for the same repository belong to one pull if the gap between them is shorter than this. */
-const quietMs = 10_000
 /** Each diagnosis sends a request that may count against the registry's rate limit. */
 const maxDiagnoses = 3
 
-/** A local pull, reconstructed from the node's recent requests. */
+/** The summary of a local pull's recent requests. */
 export interface RecentPull {
   /** The image reference, with the tag or digest of the first request. */
   readonly image: string
@@ -40,38 +38,25 @@ export interface RecentPull {
 const isTag = ({ target }: TransferView) => !target.includes(':')
 
 const startOf = ({ startedAt }: TransferView) => Date.parse(startedAt)
-const endOf = (transfer: TransferView) => startOf(transfer) + transfer.durationMs
 
-/** Groups a node's recent requests into pulls, newest first. */
+/** Summarizes the pulls to which the node has assigned its recent requests, newest first. */
 export function recentPulls(transfers: readonly TransferView[]): RecentPull[] {
   // A pull's first requests can start within the same millisecond.
   const own = transfers
     .filter(({ client }) => client === null)
     .toSorted((a, b) => startOf(a) - startOf(b) || Number(isTag(b)) - Number(isTag(a)))
-  const open = new Map<string, TransferView[]>()
-  const pulls: TransferView[][] = []
-  for (const transfer of own) {
-    const name = `${transfer.registry ?? ''}/${transfer.repository}`
-    const requests = open.get(name)
-    const lastMs = Math.max(...(requests ?? []).map(endOf))
-    const isOther = requests !== undefined && beginsAnother(transfer, requests)
-    // Every pull starts with a manifest. Slow downloads from the registry can delay its blob requests for any time.
-    const isLateBlob = requests?.[0]?.image !== undefined && transfer.image === undefined && !isTag(transfer)
-    if (requests !== undefined && !isOther && (isLateBlob || startOf(transfer) - lastMs < quietMs))
-      requests.push(transfer)
-    else {
-      const begun = [transfer]
-      open.set(name, begun)
-      pulls.push(begun)
-    }
-  }
-  return pulls.map(pullOf).toReversed()
+  const pulls = Map.groupBy(own, (request, index) => request.pull ?? guessPull(own.slice(0, index + 1)))
+  return [...pulls.values()].map(pullOf).toReversed()
 }
 
-/** A new pull starts with a different tag, or when a kubelet retry repeats the first request. */
-function beginsAnother(next: TransferView, requests: readonly TransferView[]): boolean {
-  const isAgain = next.target === requests[0]?.target && next.target !== requests.at(-1)?.target
-  return isAgain || (isTag(next) && requests.some((one) => isTag(one) && one.target !== next.target))
+/** Nodes before 0.14.0 name no pull. The last of these requests then belongs to its repository's latest request for a tag. */
+function guessPull(requests: readonly TransferView[]): TransferView | undefined {
+  const { registry, repository } = requests.at(-1) ?? {}
+  const related = requests.filter((one) => one.registry === registry && one.repository === repository)
+  // Containerd can request a tag at both of Starling's entries.
+  return (
+    related.findLast((one, index) => isTag(one) && one.target !== related[index - 1]?.target) ?? related[0]
+  )
 }
 
 /** Queries the registry for the newest incomplete pulls that fell back to it and have no recorded explanation. */

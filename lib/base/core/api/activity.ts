@@ -54,6 +54,8 @@ export const transfer = object(
   {
     /** A sequence number that restarts with the node. */
     id: number,
+    /** The same for all requests of one pull. Absent for the request of a peer, and before 0.14.0. */
+    pull: optional(number),
     state: choice('running', 'done', 'broken', 'missed'),
     registry: nullable(text),
     repository: text,

@@ -21,7 +21,7 @@ export type FailureFacts = {
     }
 )
 
-/** What the cluster knows about the repository of a failing image. */
+/** The cluster's knowledge of the repository of a failing image. */
 export interface RepositoryFacts {
   /** The cluster has builds of it, and none is public. */
   readonly isPrivate: boolean
