@@ -1,3 +1,4 @@
+import { globSync } from 'node:fs'
 import { join } from 'node:path'
 import { runToEnd } from '../processes.ts'
 import { projectDir } from '../project.ts'
@@ -10,8 +11,10 @@ export const compileCacheEnv = { NODE_COMPILE_CACHE: join(projectDir, '.tmp', 'c
  * 0.1 CPU seconds on loading the type stripper. A file that cannot be loaded reports its error when it runs.
  */
 export async function fillCompileCache(files: readonly string[]): Promise<void> {
+  // Workers and dynamic imports load sources that no spec imports.
+  const paths = [...files, ...globSync('lib/**/*.ts', { cwd: projectDir, exclude: ['**/*.d.ts'] })]
   // Node.js compiles all imports before it evaluates the first one.
-  const modules = ['data:text/javascript,process.exit()', ...files.map((file) => `./${file}`)]
+  const modules = ['data:text/javascript,process.exit()', ...paths.map((file) => `./${file}`)]
   await runToEnd(process.execPath, ['--input-type=module'], {
     cwd: projectDir,
     env: { ...compileCacheEnv, ...process.env },

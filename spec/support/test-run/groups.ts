@@ -39,16 +39,22 @@ const readSpecCode = dependencyReader((path) => (path.startsWith('spec/') ? read
 
 /** Code that changes its process for good, such as its environment or its modules. */
 const changesProcess =
-  /replaceModule|syncBuiltinESMExports|process\.chdir|process\.env(\.\w+|\[.*\]) =[^=]|assign\(process\.env/
+  /await replaceModule|syncBuiltinESMExports|process\.chdir|process\.env(\.\w+|\[.*\]) =[^=]|assign\(process\.env/
 /** A module is evaluated once, so such a hook in a helper would apply only to the first file that imports it. */
 const hasTopLevelHook = /^(before|after)(Each)?\(/m
 
-/** Whether the file can share a process with other files of its directory. */
-export function canShareProcess(file: string): boolean {
-  if (tierOf(file) !== 'quick' || startsNodes(file) || schedulingOf(file) !== undefined) return false
-  return readSpecCode([file])
+/** The harness changes its process in the same way for each wiring test that starts nodes. */
+const harness = ['spec/wiring/harness/host-paths.ts', 'spec/wiring/harness/api-server.ts']
+
+/** Files with the same key can share a process. */
+function processKeyOf(file: string): string {
+  if (tierOf(file) !== 'quick' || startsNodes(file) || schedulingOf(file) !== undefined) return file
+  const code = readSpecCode([file])
+  const usesHarness = harness.filter((path) => code.delete(path)).length > 0
+  const needsOwn = code
     .entries()
-    .every(([path, text]) => !changesProcess.test(text) && (path === file || !hasTopLevelHook.test(text)))
+    .some(([path, text]) => changesProcess.test(text) || (path !== file && hasTopLevelHook.test(text)))
+  return needsOwn ? file : `${folderOf(file)} ${usesHarness}`
 }
 
 function groupOf(file: string) {
@@ -80,7 +86,7 @@ export function groupsOf(
   mayShare: boolean,
 ): TestGroup[] {
   const { background = [], light = [], faults = [], heavy = [], alone = [] } = Object.groupBy(files, groupOf)
-  const byProcess = Map.groupBy(light, (file) => (mayShare && canShareProcess(file) ? folderOf(file) : file))
+  const byProcess = Map.groupBy(light, (file) => (mayShare ? processKeyOf(file) : file))
   // The last directory has the specs that wait longest for timeouts.
   const lightBatches = [...byProcess.values()].toReversed()
   return [
