@@ -185,12 +185,8 @@ function downProblems(
     .map((member) => ({ member, sinceMs: Math.min(member.sinceMs, nowMs - (lastSeenAgoMs(member) ?? 0)) }))
     .sort((a, b) => b.sinceMs - a.sinceMs)
   const lines = sorted.slice(0, maxLines).map(({ member, sinceMs }) => {
-    const hosts = hostsOf(member)
-    const isRefused = connectionFailures.some(
-      ({ host, gate, reason }) => gate === 'connect' && reason === 'ECONNREFUSED' && hosts.includes(host),
-    )
     const { name, peerId } = member.record
-    const [cause, fix] = silenceOf(member, isRefused)
+    const [cause, fix] = silenceOf(member, connectionFailures)
     const summary = `${name} has not responded since ${timeText(sinceMs, nowMs)}`
     return { ...problem('PEER_DOWN', { summary, cause }, fix), peerId }
   })
@@ -201,16 +197,21 @@ function downProblems(
 }
 
 /** The cause and the fix for a member that does not respond. */
-function silenceOf({ state, record: { name } }: Member, isRefused: boolean): [string, string] {
+function silenceOf(member: Member, failures: readonly ConnectionFailure[]): [string, string] {
+  const { name } = member.record
+  const dials = failures.filter(
+    ({ host, direction }) => direction === 'outbound' && hostsOf(member).includes(host),
+  )
+  const latest = [...new Map(dials.map(({ address, reason }) => [address, reason])).values()]
   const log = advice.either({ pod: `the log of Starling's pod on ${name}`, host: 'its log' })
-  if (state === 'stalled') return ['its process hangs or gets no CPU time', `check ${log}`]
-  if (isRefused)
+  if (member.state === 'stalled') return ['its process hangs or gets no CPU time', `check ${log}`]
+  if (latest.includes('ECONNREFUSED') || latest.includes('closed'))
     return [
       'its machine is up, but Starling is not running there',
       advice.either({ pod: `check ${log}`, host: 'start Starling on that machine' }),
     ]
   return [
-    'its machine is off or cut off from the network',
+    `${latest.length === 0 ? 'Starling has stopped there, or ' : ''}its machine is off or cut off from the network`,
     advice.either({
       pod: `start the machine or restore its network; if it is gone for good, run kubectl delete node ${name}`,
       host: 'check that its machine is up and that Starling is running',

@@ -64,6 +64,24 @@ const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expe
       [/^PEER_DOWN a .*21:04:10 UTC.*start Starling/],
     ],
     [
+      'take a handshake that the dying process has closed as evidence that its machine is up',
+      {
+        members: [member('a', '10.0.0.1', 'dead', 60_000)],
+        connectionFailures: [failure({ host: '10.0.0.1', gate: 'psk', reason: 'closed' })],
+      },
+      [/^PEER_DOWN a .*start Starling/],
+    ],
+    [
+      'follow the latest dial of a machine that has shut down after Starling stopped',
+      {
+        members: [member('a', '10.0.0.1', 'dead', 60_000)],
+        connectionFailures: ['ECONNREFUSED', 'ETIMEDOUT'].map((reason) =>
+          failure({ host: '10.0.0.1', reason }),
+        ),
+      },
+      [/^PEER_DOWN a .*check that its machine/],
+    ],
+    [
       'report a node that has been dead for hours',
       {
         members: [
