@@ -8,7 +8,7 @@ import { createLru } from '../../base/core/lru.ts'
 import { type ListPods, type PodFacts, userIdOf } from '../../base/core/pods.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
-import { within } from '../../base/system/within.ts'
+import { TimeoutError, within } from '../../base/system/within.ts'
 import { hasFailedPull, listingMs, type PulledName, pullingPods } from '../access/rules/pulling-pods.ts'
 import { keyOf } from '../access/verdict.ts'
 import { maxResolveMs, retryMs } from './tag-pulls.ts'
@@ -58,6 +58,8 @@ interface Round {
   retryDueMs?: number
   /** The UIDs of the pods that were waiting for the image at any time when Starling withheld the cluster's build. */
   readonly pods: Set<string>
+  /** A list of the pods has timed out. Another request would delay each further secret by the same time. */
+  hasListingTimedOut?: true
   refusal?: { readonly check: TagCheck; readonly atMs: number } | undefined
 }
 
@@ -161,7 +163,7 @@ export class PullAttempts {
   async hasTriedAll(name: PulledName, endsAtPage = false): Promise<boolean> {
     const history = this.#historyOf(name)
     const { round, failed } = history
-    const waiting = await this.#waitingPods(name)
+    const waiting = await this.#waitingPods(name, round)
     // Pods with the same namespace and secrets have the same credentials.
     const refused = new Set(waiting.filter((pod) => hasFailedPull(pod, name)).map(userIdOf))
     // A pod is new if it has not tried its credentials yet. A pod that was already waiting during a failed round is not new, even if
@@ -177,7 +179,9 @@ export class PullAttempts {
       round.isRetry ||
       (refused.size > 0 && nowMs >= dueMs) ||
       (endsAtPage && waiting.some((pod) => hasFailedPull(pod, name) && nowMs >= pageDueMs(pod)))
-    if (hasBackedOff && !waiting.some(isNew)) return true
+    // If none of the waiting pods has failed, the pod whose retry is due has gone, and this is another pod's first attempt.
+    const mayBeRetry = waiting.length === 0 || refused.size > 0
+    if (hasBackedOff && mayBeRetry && !waiting.some(isNew)) return true
     this.#withhold(round)
     for (const { uid } of waiting) round.pods.add(uid)
     if (endsAtPage) history.pageRetries = new Map(waiting.map((pod) => [pod.uid, pageDueMs(pod)]))
@@ -270,9 +274,14 @@ export class PullAttempts {
    * The pods that wait for the image. Empty if the pods cannot be listed, in which case only the timing of the attempts identifies a
    * retry.
    */
-  async #waitingPods(name: PulledName): Promise<PodFacts[]> {
-    const listing = this.#options.listPods?.()
-    const pods = listing && (await within(listingMs, listing).catch(() => undefined))
-    return pullingPods(pods ?? [], name).waiting
+  async #waitingPods(name: PulledName, round: Round): Promise<PodFacts[]> {
+    const { listPods } = this.#options
+    if (listPods === undefined || round.hasListingTimedOut) return []
+    try {
+      return pullingPods(await within(listingMs, listPods()), name).waiting
+    } catch (error) {
+      if (error instanceof TimeoutError) round.hasListingTimedOut = true
+      return []
+    }
   }
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { PodFacts } from '../../../lib/base/core/pods.ts'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
+import { listingMs } from '../../../lib/mirror/access/rules/pulling-pods.ts'
 import { PullAttempts } from '../../../lib/mirror/tags/pull-attempts.ts'
 import { fc } from '../../support/fast-check.ts'
 
@@ -150,6 +151,30 @@ describe("the node's pods", () => {
     const { state, start, factsOf } = createNode({ listsPods: true })
     state.others = [factsOf('stuck', 'other', false)]
     assert.deepEqual(await start({ atMs: 0, credentials: secrets(1) }), ['cluster 1'])
+  })
+
+  it("do not let a pod that has only waited inherit another's back-off", async () => {
+    for (const pauseMs of [11_000, 200_000]) {
+      const { state, attempt, factsOf } = createNode({ listsPods: true })
+      const behindInitContainer = factsOf('late', 'other', false)
+      state.others = [factsOf('deleted', 'team', false), behindInitContainer]
+      for (const isAccepted of secrets(2)) await attempt(isAccepted)
+      state.others = [behindInitContainer]
+      state.nowMs += pauseMs
+      assert.deepEqual([await attempt(false), await attempt(true)], [undefined, 'registry'])
+    }
+  })
+
+  it('are requested once for all secrets of a pod if the API server hangs', async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] })
+    const listPods = t.mock.fn(() => {
+      setImmediate(() => t.mock.timers.tick(listingMs))
+      return new Promise<never>(() => {})
+    })
+    const clock = { monotonicMs: () => 0, wallMs: () => 0 }
+    const attempts = new PullAttempts({ originalOf: (_, asked) => asked, listPods, clock })
+    for (let secret = 0; secret < 4; secret++) assert.equal(await attempts.hasTriedAll(name), false)
+    assert.equal(listPods.mock.callCount(), 1)
   })
 
   it('do not count a failure from before the refusal', async () => {
