@@ -110,6 +110,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     pulls,
     filter,
     clock,
+    originalsOf,
     check: (name) => check(name, { followsPull: true }),
     isHeld: ({ registry, repository, reference }) =>
       isDigest(reference)

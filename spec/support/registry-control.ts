@@ -73,6 +73,7 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
       isHeld: () => false,
       repositoryOf: () => ({ isPrivate: false, tags: [] }),
       listPods: undefined,
+      originalsOf: (_, asked) => [asked],
       health: { list: () => [] },
     }),
   }

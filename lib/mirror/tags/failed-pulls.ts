@@ -11,7 +11,7 @@ import type { Problem } from '../../base/core/problems.ts'
 import type { OfferFilter } from '../../base/core/reference.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
-import { FailingPods, type PodFailure } from './failing-pods.ts'
+import { FailingPods, type FailingPodsOptions, type PodFailure } from './failing-pods.ts'
 import { failureProblems, namesOf } from './rules/failure-problems.ts'
 import type { FailureFacts, RepositoryFacts } from './rules/pull-failure.ts'
 import { failureCause } from './rules/tag-decision.ts'
@@ -24,7 +24,7 @@ const repeatMs = 15_000
 const maxFailures = 256
 const maxRegistries = 1_024
 
-export interface FailedPullsOptions {
+export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>, 'originalsOf'> {
   readonly pulls: Pick<TagPulls, 'unserved'>
   /** It must change no later pull. Never rejects. */
   readonly check: (name: TagName) => Promise<TagCheck>
@@ -59,10 +59,11 @@ export class FailedPulls {
   readonly #pods: FailingPods<Failure> | undefined
 
   constructor(options: FailedPullsOptions) {
-    const { listPods, clock } = options
+    const { listPods, originalsOf, clock } = options
     const end = ({ name }: Failure) => this.#failures.delete(textOf(name))
     this.#options = options
-    this.#pods = listPods && new FailingPods({ listPods, failures: () => this.#current(), end, clock })
+    this.#pods =
+      listPods && new FailingPods({ listPods, originalsOf, failures: () => this.#current(), end, clock })
   }
 
   /** Call for each request that follows containerd's own attempt at the registry. */

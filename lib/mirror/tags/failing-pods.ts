@@ -22,6 +22,8 @@ export interface PodFailure {
 
 export interface FailingPodsOptions<Failure> {
   readonly listPods: ListPods
+  /** The repositories that a rewritten name can stand for. Pods have those names. */
+  readonly originalsOf: (registry: string, asked: string) => readonly string[]
   readonly failures: () => readonly Failure[]
   /** Called for a failure for which no pod waits any more. */
   readonly end: (failure: Failure) => void
@@ -43,14 +45,16 @@ export class FailingPods<Failure extends PodFailure> {
   }
 
   async #look(): Promise<void> {
-    const { listPods, failures, end, clock } = this.#options
+    const { listPods, originalsOf, failures, end, clock } = this.#options
     const before = new Set(failures().map(({ atMs }) => atMs))
     this.#isFollowing = before.size > 0
     if (!this.#isFollowing) return
     // Without a response, the pods are unknown, so each failure lasts until it expires.
     const all = await within(listingMs, listPods(undefined, { mayBeStale: true })).catch(() => undefined)
     for (const failure of all === undefined ? [] : failures()) {
-      const pods = podsOf(all ?? [], failure.name)
+      const { name } = failure
+      const repositories = new Set([name.repository, ...originalsOf(name.registry, name.repository)])
+      const pods = [...repositories].flatMap((repository) => podsOf(all ?? [], { ...name, repository }))
       const isOver = failure.pods.length > 0 || clock.wallMs() - failure.atMs >= withoutPodMs
       if (pods.length > 0) failure.pods = pods
       // If a pull has failed while the pods were being listed, the list may lack its pod. So only an earlier failure can end here.

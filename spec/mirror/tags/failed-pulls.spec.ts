@@ -32,6 +32,7 @@ function failuresWith(
     isHeld: () => isHeld,
     repositoryOf: () => ({ isPrivate: false, tags: [] }),
     listPods: undefined,
+    originalsOf: (_, asked) => [asked],
     health: {
       list: () => [{ registry, state: 'unknown', servedPulls: 0, servedPrivatePulls: 0, ...health }],
     },
@@ -155,6 +156,13 @@ describe('where Starling may list pods', () => {
     listings = 0
     await pass(60)
     assert.equal(listings, 0)
+  })
+
+  it('a failure of a rewritten name keeps the pods that have the original name', async () => {
+    pods = [podOf('a', { images: [{ name: 'r.test/original:1', isAwaited: true, hasFailed: true }] })]
+    const failures = await fail(down, false, { originalsOf: () => ['other', 'original'] })
+    await pass(120)
+    assert.deepEqual(namespacesOf(failures), [['a']])
   })
 
   it('a failure without a pod appears, and ends within a minute', async () => {
