@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { globSync } from 'node:fs'
-import { readdir, readFile } from 'node:fs/promises'
+import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { describe, it } from 'node:test'
 import { version } from '../../lib/base/system/version.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
@@ -196,6 +196,10 @@ describe('kubectl starling install', () => {
     pause(cluster)
     assert.match(await run(t, cluster, 'install'), /^pods: .*kubectl starling resume/m)
     assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)?.values.paused], [[], undefined])
+    const copy = `${await scratchDir(t)}/values.json`
+    await writeFile(copy, '{"paused": false}')
+    await run(t, cluster, `install --values=${copy}`)
+    assert.deepEqual(cluster.names('Pod'), [])
     await run(t, cluster, 'install --set=paused=false')
     assert.deepEqual(cluster.names('Pod'), agents)
   })

@@ -66,9 +66,6 @@ export async function installOnCluster(
   if (plan !== undefined) await rollOut(session, start.facts, plan)
 }
 
-/** Only an explicit value ends a pause that `kubectl starling pause` has started. */
-const endsPause = ({ given }: InstallFacts) => given.paused === false
-
 interface InstallStart {
   readonly facts: InstallFacts
   readonly program: PackedProgram
@@ -102,7 +99,7 @@ export async function inspectAndPlan(
   const { objects, agent } = await renderRelease(tools, release, draft.values)
   const running = await findAgent(tools)
   const podsOf = async (planned: DaemonSetObject): Promise<PlannedPods> => {
-    const staysPaused = isPausedByCommand(running) && !(isApplied && endsPause(facts))
+    const staysPaused = isPausedByCommand(running) && !(isApplied && facts.endsPause)
     const effect = staysPaused ? 'stay paused' : podEffect(running, previous, planned)
     const warnings = effect === 'stop' ? await pauseWarnings(session) : []
     return { image: planned.spec.template.spec.containers[0].image, effect, warnings }
@@ -144,7 +141,7 @@ export async function inspectAndPlan(
 /** @param written the release in a directory, which takes the place of Helm's */
 export async function readFacts(
   session: InstallerSession,
-  { given, addsMirrors }: GivenValues,
+  { given, addsMirrors, endsPause }: GivenValues,
   written?: HelmRelease,
 ): Promise<InstallStart> {
   const { tools } = session
@@ -178,6 +175,7 @@ export async function readFacts(
     program: { digest: program.digest, parts: program.parts.length, version },
     given,
     addsMirrors,
+    endsPause,
     release,
     nodes,
     ownPorts: new Map<string, readonly number[]>([
@@ -215,7 +213,7 @@ async function rollOut(session: InstallerSession, facts: InstallFacts, plan: Ins
   await retryFailedPods(tools, pods)
   session.report('Applied the Helm release.')
   const agent = await findAgent(tools)
-  const staysPaused = isPausedByCommand(agent) && !endsPause(facts)
+  const staysPaused = isPausedByCommand(agent) && !facts.endsPause
   if (agent && isPausedByCommand(agent) && !staysPaused) await removePausedNodeName(tools, agent)
   if (staysPaused || isPaused(plan.values))
     return pods.length > 0 ? finishPause(session) : reportPaused(session)

@@ -36,7 +36,7 @@ export async function readChart(): Promise<Pick<InstallFacts, 'defaults' | 'pres
 }
 
 /** The values from the command line. */
-export type GivenValues = Required<Pick<InstallFacts, 'given' | 'addsMirrors'>>
+export type GivenValues = Required<Pick<InstallFacts, 'given' | 'addsMirrors' | 'endsPause'>>
 
 /** Lets Helm parse its own `--set` and `--values` arguments, for an empty chart. */
 export async function parseValues(
@@ -44,7 +44,7 @@ export async function parseValues(
   args: readonly string[],
   input?: string,
 ): Promise<GivenValues> {
-  if (args.length === 0) return { given: {}, addsMirrors: false }
+  if (args.length === 0) return { given: {}, addsMirrors: false, endsPause: false }
   await using dir = await createTempDir('starling-values-')
   await writeFile(join(dir.path, 'Chart.yaml'), '{apiVersion: v2, name: values, version: 1.0.0}')
   const command = ['install', 'starling-values', dir.path, '--dry-run=client', '--output=json']
@@ -56,7 +56,8 @@ export async function parseValues(
   const ofSet = namesMirror || set.some((arg) => /null/i.test(arg)) ? await parseWith(set) : {}
   const addsMirrors =
     namesMirror && Object.keys(values.mirrors ?? {}).every((name) => Object.hasOwn(ofSet.mirrors ?? {}, name))
-  return { given: withRemovalMarks(values, ofSet), addsMirrors }
+  const endsPause = values.paused === false && set.some((arg) => /[=,]paused=/.test(arg))
+  return { given: withRemovalMarks(values, ofSet), addsMirrors, endsPause }
 }
 
 /** Finds the release of Starling's chart in the namespace, whatever its name. */

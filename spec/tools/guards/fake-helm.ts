@@ -25,7 +25,7 @@ const optionOf = (args: readonly string[], name: string) =>
 export const render = ({ paused, nodeSelector }: ChartValues) =>
   agentWith({ ...nodeSelector, ...(paused === true && { [pausedLabel]: 'true' }) })
 
-/** The values of `--set a.b=JSON`. */
+/** The values of `--set a.b=JSON`, over those of `--values FILE.json`. */
 function parseSet(args: readonly string[]): ChartValues {
   const pairs = args.flatMap((arg) =>
     [/^--set=([^=]+)=(.*)/.exec(arg) ?? []].filter(({ length }) => length > 0),
@@ -33,7 +33,8 @@ function parseSet(args: readonly string[]): ChartValues {
   const nested = pairs.map(([, path = '', text = '']) =>
     path.split('.').reduceRight((value, key) => ({ [key]: value }), JSON.parse(text)),
   )
-  return mergeValues(...nested)
+  const files = args.flatMap((arg) => /^--values=(.*\.json)$/.exec(arg)?.[1] ?? [])
+  return mergeValues(...files.map((file) => JSON.parse(readFileSync(file, 'utf8'))), ...nested)
 }
 
 /** Helm with one release. As in a real cluster, its history consists of Secrets. */

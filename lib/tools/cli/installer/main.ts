@@ -104,10 +104,10 @@ function addInstall(program: Command, context: CliContext): void {
         ? { ...context, write: (lines: string) => context.write(asComments(lines)) }
         : context
       await runInstaller(output, kubectlOptions, options, async (session) => {
-        const { given, addsMirrors } = await parseValues(session.tools, helmArgs, input)
+        const { given, ...meaning } = await parseValues(session.tools, helmArgs, input)
         const request: ClusterInstallOptions = {
           given: mergeValues(given, image),
-          addsMirrors,
+          ...meaning,
           dryRun: options.dryRun,
           showPlan(plan, facts, pods) {
             session.report(`\n${planText(plan, facts, pods, options.namespace)}`)

@@ -93,6 +93,8 @@ export interface InstallFacts {
   readonly given: ChartValues
   /** Whether `given.mirrors` has only single entries from `--set`, rather than a complete list. */
   readonly addsMirrors?: boolean
+  /** Whether `--set paused=false` was given. A values file may have that value only because it is a copy of the chart's. */
+  readonly endsPause?: boolean
   readonly release: HelmRelease | undefined
   readonly nodes: readonly KubeNode[]
   /** The ports of the running Starling pod, by node. */
