@@ -432,6 +432,8 @@ export interface RequestReport {
   readonly local?: boolean | undefined
   /** A lazy snapshotter mounts or reads a layer. */
   readonly lazy?: true
+  /** Containerd sent the request to the second entry, so it has just failed at the registry. */
+  readonly afterRegistry?: true
   /** Common name of the client's certificate. */
   readonly client: string | undefined
   /** The client's `Starling-Request` ID. With it, the report also lists the bytes per peer. */

@@ -182,6 +182,8 @@ export class PullLog {
     const { registry } = report
     const tag = isTag(target) ? target : undefined
     const latest = this.#pulls.findLast((one) => one.repository === repository && one.registry === registry)
+    // Containerd can wait at the registry for any time before it repeats the request at the second entry.
+    if (report.afterRegistry && latest?.parts.has(target)) return latest
     if (latest?.summary !== undefined) {
       latest.tag ??= tag
       const isIdle = () => !this.running().some(({ pull }) => pull === latest)

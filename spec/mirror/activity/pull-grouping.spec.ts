@@ -30,6 +30,15 @@ describe('the requests of a pull', () => {
     assert.deepEqual(pullsAfter(tag(), tag(), 8000, manifest, 300_000, layer()), ['app:1 done 71'])
   })
 
+  it('stay together while containerd waits for the registry between the entries', () => {
+    const steps = [
+      { ...(tag() as object), status: 404 },
+      30_000,
+      { ...(tag() as object), afterRegistry: true as const },
+    ]
+    assert.deepEqual(pullsAfter(...steps, manifest, layer()), ['app:1 done 71'])
+  })
+
   it('include the later reads of a lazy snapshotter', () => {
     assert.deepEqual(pullsAfter(tag(), manifest, 60_000, layer({ lazy: true })), ['app:1 done 71'])
   })

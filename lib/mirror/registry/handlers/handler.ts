@@ -146,6 +146,7 @@ export class RegistryHandler {
       ...(isBoot && { boot: true }),
       ...(exchange?.local === undefined ? {} : { local: exchange.local }),
       ...(exchange && snapshotterRequestOf(exchange.request, exchange.headers) && { lazy: true }),
+      ...(exchange?.request.entry === 'second' && { afterRegistry: true }),
       client: client.ok ? client.bearer.name : undefined,
       ...(id === undefined ? {} : { id, shares: exchange?.shares ?? [] }),
       ...(out.expectedBytes === 0 ? {} : { sizeBytes: out.expectedBytes }),
