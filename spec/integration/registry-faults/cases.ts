@@ -44,5 +44,13 @@ export function mayGetOldBuild(fault: FaultCase): boolean {
 export const mustGetOldBuild = (fault: FaultCase) =>
   fault.length === 'permanently' && mayGetOldBuild(fault) && !hangsAfterChallenge(fault)
 
+/**
+ * The registry may have refused only this secret if it refuses Starling too, or if it responds to containerd's probe but not to Starling.
+ * The kubelet must then try its other secrets, so only its retry gets the old build.
+ */
+export const needsRetry = ({ where, how }: FaultCase) =>
+  (where === 'login' && how === 'refused') ||
+  (where === 'manifest' && (how === 'refused' || how === 'closed'))
+
 const hangsAfterChallenge = ({ where, how }: FaultCase) =>
   how === 'dropped' && (where === 'login' || where === 'manifest')

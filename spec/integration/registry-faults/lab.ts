@@ -18,7 +18,15 @@ import { buildImage } from '../../support/oci-image.ts'
 import { runOrFail } from '../../support/processes.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { pullSecret } from '../../support/upstream-registry.ts'
-import { countOf, type FaultCase, interruptionMs, mustGetOldBuild, slowMs, titleOf } from './cases.ts'
+import {
+  countOf,
+  type FaultCase,
+  interruptionMs,
+  mustGetOldBuild,
+  needsRetry,
+  slowMs,
+  titleOf,
+} from './cases.ts'
 import { startFaultyRegistry } from './faulty-registry.ts'
 
 /** Before 2.3, containerd waits forever for a response. This outlasts one of its timeouts, and the next attempt. */
@@ -165,7 +173,10 @@ export async function startFaultLab(cases: readonly FaultCase[], release?: Conta
       const pulling = pull(cri, site, hopeless.signal)
       const without = await pull(control.cri, site, deadline)
       if (deadline.aborted && !mustGetOldBuild(site.fault)) hopeless.abort()
-      return { registry: site.host, control: without, own: await pulling }
+      let own = await pulling
+      if (own.build === 'none' && mustGetOldBuild(site.fault) && needsRetry(site.fault))
+        own = await elapse(10_000, "the kubelet's back-off").then(() => pull(cri, site, hopeless.signal))
+      return { registry: site.host, control: without, own }
     })
   }
 
