@@ -118,7 +118,7 @@ export function createActivity(options: ActivityOptions): Activity {
     // This measures CPU time. Elapsed time would include throttling and stalls, and delay the next check by minutes.
     const before = process.threadCpuUsage()
     const current = view().status().problemDetails ?? []
-    warnings.look(current.map(({ message }) => message))
+    warnings.look(current)
     problemLog.update(current)
     const { user, system } = process.threadCpuUsage(before)
     nextCheckMs =

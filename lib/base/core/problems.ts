@@ -4,6 +4,7 @@
 import { advice } from './advice.ts'
 import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
 import { problemSummaries } from './problem-summaries.ts'
+import { someOf } from './some-of.ts'
 
 /** `error`: pulls, sharing or the protection of images fail now. `warning`: they are degraded or at risk. */
 export const severities = ['error', 'warning'] as const
@@ -274,6 +275,9 @@ export function problem(code: ProblemCode, finding: ProblemFinding, ownFix?: str
     ? { code, severity, message, summary, cause, fix }
     : { code, severity, message: `${message}; ${ownFix}`, summary, cause, fix: capitalized(ownFix) }
 }
+
+/** The summary of `PULL_FAILING`. */
+export const cannotPull = (images: readonly string[]): string => `containerd cannot pull ${someOf(images, 3)}`
 
 /** The index at which a problem's fix begins in its message, if the message ends with it. */
 export function fixIndexOf({ message, fix }: Problem): number | undefined {

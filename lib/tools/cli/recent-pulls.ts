@@ -86,8 +86,9 @@ function resultOf(requests: readonly TransferView[], parts: readonly TransferVie
   if (images.has('stored')) return 'complete'
   if (!images.has('present')) return images.has('absent') ? 'incomplete' : 'unknown'
   // The node has an image of this name, but the pull may have failed to check or update it.
-  const hasFailed = ({ state, sizeBytes, image, registryProblem }: TransferView) =>
+  const hasFailed = ({ state, sizeBytes, image, registryProblem, reasonCode }: TransferView) =>
     state === 'broken' ||
+    reasonCode === 'registry-failed' ||
     (state === 'missed' && sizeBytes === null && (image !== 'present' || registryProblem !== undefined))
   return parts.some(hasFailed) ? 'incomplete' : 'present'
 }

@@ -262,14 +262,23 @@ describe('events', () => {
   it('are not emitted when only a count in a warning changes', () => {
     const told: string[] = []
     const warnings = new WarningEvents(({ code, text }) => told.push(`${code} ${text}`))
-    warnings.look(['the serving certificate expires in 13 days', 'node-1 does not answer'])
-    warnings.look(['the serving certificate expires in 12 days', 'node-2 does not answer'])
+    const look = (messages: string[]) => warnings.look(messages.map((message) => ({ message })))
+    look(['the serving certificate expires in 13 days', 'node-1 does not answer'])
+    look(['the serving certificate expires in 12 days', 'node-2 does not answer'])
     assert.deepEqual(told, [
       'raised the serving certificate expires in 13 days',
       'raised node-1 does not answer',
       'raised node-2 does not answer',
       'cleared resolved: node-1 does not answer',
     ])
+  })
+
+  it('resolve a failing image only when it no longer fails, whatever its cause and its group', () => {
+    const told: string[] = []
+    const warnings = new WarningEvents(({ code, text }) => told.push(`${code} ${text.match(/\w:1/g)}`))
+    for (const [index, images] of [['a:1'], ['a:1'], ['a:1', 'b:1'], ['b:1']].entries())
+      warnings.look([{ message: `${images} for the reason r${index}`, images }])
+    assert.deepEqual(told, ['raised a:1', 'raised a:1,b:1', 'cleared a:1'])
   })
 })
 

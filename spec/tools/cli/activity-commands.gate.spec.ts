@@ -163,6 +163,7 @@ describe('recent pulls', () => {
       [[tag('absent', outage)], 'incomplete', true],
       [[tag('present')], 'present', false],
       [[tag('present', outage)], 'incomplete', true],
+      [[tag('present'), tag('present', { reasonCode: 'registry-failed' })], 'incomplete', false],
       [[tag('present'), lateLayer], 'incomplete', false],
     ] as const) {
       const results = recentPulls(requests).map((pull) => [pull.result, pull.registryProblem !== null])

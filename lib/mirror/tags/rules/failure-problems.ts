@@ -3,8 +3,7 @@
 import type { UpstreamView } from '../../../base/core/activity-view.ts'
 import { advice } from '../../../base/core/advice.ts'
 import type { PodFacts } from '../../../base/core/pods.ts'
-import { maxProblemPods, type Problem, problem } from '../../../base/core/problems.ts'
-import { someOf } from '../../../base/core/some-of.ts'
+import { cannotPull, maxProblemPods, type Problem, problem } from '../../../base/core/problems.ts'
 import { mentions, type PulledName } from '../../access/rules/pulling-pods.ts'
 import { diagnose, type FailureFacts, type Puller, type RepositoryFacts } from './pull-failure.ts'
 
@@ -62,7 +61,7 @@ export function failureProblems(
       same.flatMap(({ pod }) => pod ?? []).map(({ uid, namespace, name }) => [uid, { namespace, name }]),
     )
     return {
-      ...problem('PULL_FAILING', { summary: `containerd cannot pull ${someOf(images, 3)}`, cause }, fix),
+      ...problem('PULL_FAILING', { summary: cannotPull(images), cause }, fix),
       images,
       ...(pods.size > 0 && { pods: [...pods.values()].slice(0, maxProblemPods) }),
     }
