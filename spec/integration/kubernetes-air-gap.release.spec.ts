@@ -3,6 +3,7 @@ import { appendFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it, type TestContext } from 'node:test'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { starlingOn } from '../support/kube/chart.ts'
 import { type KubeCluster, runPod, startKubernetes } from '../support/kube/cluster.ts'
@@ -58,7 +59,7 @@ describe('a tarball on one K3s node in an air gap', {
     return id
   }
 
-  async function startsElsewhere(test: TestContext, name: string, id: string): Promise<void> {
+  async function startsElsewhere(test: TestContext, name: string, id: string, pull = () => other.pull(name)) {
     await eventually(async () => {
       const images = await starlingOn<ImageView[]>(cluster, other, 'images')
       return images.some(
@@ -66,7 +67,7 @@ describe('a tarball on one K3s node in an air gap', {
       )
     }, waiting)
     const startedMs = performance.now()
-    assert.equal(await other.pull(name), id)
+    assert.equal(await pull(), id)
     test.diagnostic(`${name}: ${Math.round(performance.now() - startedMs)} ms`)
     const containers = [{ name: 'app', image: name, imagePullPolicy: 'Always' }]
     await runPod(cluster, `app-${builds}`, { image: name, on: other, spec: { containers } })
@@ -128,7 +129,10 @@ describe('a tarball on one K3s node in an air gap', {
     for (const registry of ['docker.io', 'registry.test']) {
       const hosts = () => other.type('cat', `${certsDir}/${registry}/hosts.toml`)
       await eventually(async () => (await hosts()).includes('127.0.0.1:5002'), waiting)
-      await sharesNew(test, `${registry}/shop/api:1`)
+      // The files name a CA that the pod has not copied. Starling cannot see whether the endpoint refuses a secret, so it awaits the retry.
+      const name = `${registry}/shop/api:1`
+      const retry = () => elapse(10_000, "the kubelet's back-off").then(() => other.pull(name))
+      await startsElsewhere(test, name, await preload(name), () => other.pull(name).catch(retry))
       assert.doesNotMatch(await hosts(), /registry-1\.docker\.io/)
     }
     test.diagnostic(await shell('kubectl starling status'))
