@@ -41,7 +41,8 @@ export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>,
 interface Failure extends PodFailure {
   readonly shown: string
   readonly cause: string
-  readonly part?: Digest
+  /** The part that the current attempt has failed to download. */
+  part?: Digest | undefined
   readonly facts: FailureFacts
   readonly repository: RepositoryFacts
   untilMs: number
@@ -83,9 +84,11 @@ export class FailedPulls {
       failure.untilMs = Math.min(failure.untilMs, this.#options.clock.monotonicMs() + repeatMs)
   }
 
-  /** Call when the cluster has resolved the name. */
+  /** Call when the cluster has resolved the name. A failure of a later step stays, because the retry may repeat it. */
   resolved(name: ManifestName): void {
-    this.#failures.delete(textOf(name))
+    const failure = this.#failures.peek(textOf(name))
+    if (failure === undefined || failure.facts.step === 'name') this.#failures.delete(textOf(name))
+    else failure.part = undefined
   }
 
   /** Records a name that no host has resolved. `isMissing` means that containerd's own "not found" is right. Never rejects. */

@@ -10,6 +10,8 @@ import { OfferFilter } from '../../../lib/base/core/reference.ts'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
 import { obstacleOf } from '../../../lib/mirror/access/namespace-access.ts'
 import { FailedPulls, type FailedPullsOptions } from '../../../lib/mirror/tags/failed-pulls.ts'
+import type { TagPull } from '../../../lib/mirror/tags/tag-pulls.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
 
 const registry = 'r.test'
 const name = { registry, repository: 'app', reference: '1' }
@@ -163,6 +165,22 @@ describe('where Starling may list pods', () => {
     const failures = await fail(down, false, { originalsOf: () => ['other', 'original'] })
     await pass(120)
     assert.deepEqual(namespacesOf(failures), [['a']])
+  })
+
+  it('the failure of a part keeps its pods during a retry, and ends soon unless that repeats it', async () => {
+    const part = { registry, repository: 'app', digest: fakeDigest('layer'), isManifest: false }
+    pods = [podOf('a')]
+    const pull = { name: { registry, repository: 'app', tag: '1' } } as TagPull
+    const failures = await fail(down, false, { pulls: { unserved: () => pull } })
+    for (const isRepeated of [true, true, false]) {
+      if (isRepeated) failures.unserved(part)
+      await pass(3)
+      failures.retried(name)
+      failures.resolved(name)
+      assert.deepEqual([namespacesOf(failures), failures.causeOf(part)], [[['a']], undefined])
+    }
+    await pass(15)
+    assert.deepEqual(failures.problems(), [])
   })
 
   it('a failure without a pod appears, and ends within a minute', async () => {
