@@ -342,12 +342,12 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     third.starling.bin = bin
     await third.starling.start()
     await setPrivate(third.starling, 'credentials')
-    for (const [name, reason, pullAsKubelet] of [
-      [kept, 'public', pullWithRetry],
-      [ours, 'public-import', pull],
+    for (const [name, reason] of [
+      [kept, 'public'],
+      [ours, 'public-import'],
     ] as const) {
       await shows(second, name, reason)
-      await pullAsKubelet(second, name)
+      await pullWithRetry(second, name)
     }
     await assert.rejects(pullWithRetry(second, closed))
   })

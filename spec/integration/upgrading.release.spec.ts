@@ -8,6 +8,7 @@ import { createJoinedNodes, firstToken, type JoinedNodes } from '../support/clus
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { waitAllAlive } from '../support/cluster/views.ts'
 import { eventually } from '../support/eventually.ts'
+import { codeBlocks } from '../support/manual.ts'
 import { runNpm } from '../support/npm.ts'
 import { hasProblem } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -32,9 +33,12 @@ async function stepsUnder(heading: string, file = 'upgrade.md'): Promise<readonl
   return blocks
 }
 
+/** The steps for a standalone host follow those for Kubernetes. */
+const back = codeBlocks('docs/install/upgrade.md', 'sh', 'Roll back').at(-1)?.trim().split('\n') ?? []
+
 /** Runs commands from the page on a node, with its directories substituted and systemctl emulated. */
 async function type(node: ClusterNode, lines: readonly string[] = []): Promise<string> {
-  const starling = `starling() { ${join(node.dir, 'local', 'bin', 'starling')} "$@" --socket ${node.opsSocket}; }`
+  const starling = `starling() { ${join(node.dir, 'local', 'bin', 'starling')} "$@" --config ${node.configFile}; }`
   const places: readonly (readonly [string, string])[] = [
     ['/usr/local', join(node.dir, 'local')],
     ['/var/lib/starling', join(node.dir, 'data')],
@@ -83,7 +87,7 @@ describe('docs/install/upgrade.md', { skip: skipWithout('npm', 'tar') || skipWit
     await pack(await releasedBin(), 'OLD')
     await pack(await builtBin(), 'NEW', newVersion)
     server = await nodes.add('server-1', { role: 'server', config })
-    const [back = []] = await stepsUnder('Roll back')
+    const installOld = [...back.filter((line) => line.startsWith('npm ')), 'systemctl restart starling']
     for (const add of [
       async () => server,
       async () =>
@@ -91,14 +95,14 @@ describe('docs/install/upgrade.md', { skip: skipWithout('npm', 'tar') || skipWit
     ]) {
       const node = await add()
       node.bin = join(node.dir, 'local', 'lib', 'node_modules', 'starling', 'bin', 'starling.js')
-      await type(node, back)
+      await type(node, installOld)
     }
     await waitAllAlive([server, agent], waits.timeoutMs)
   })
   after(() => nodes?.[Symbol.asyncDispose]())
 
   it('upgrades a cluster of the released version node by node, rolls back, and upgrades again', async () => {
-    const [[upgrade], [back]] = [await stepsUnder('Upgrade a standalone host'), await stepsUnder('Roll back')]
+    const [upgrade] = await stepsUnder('Upgrade a standalone host')
     for (const [node, lines, count] of [
       [agent, upgrade, 1],
       [server, upgrade, 2],
