@@ -17,10 +17,9 @@ export interface PushedImage extends PlatformImage {
 
 export type Registry = Awaited<ReturnType<typeof startRegistry>>
 
-let pushes = 0
-
 /** A scripted registry with any number of images. Each node's hosts.toml has its URL, so nothing resolves its name. */
 export async function startRegistry() {
+  let pushes = 0
   const tags = new Map<string, PushedImage>()
   const images: PushedImage[] = []
   const seen: SeenRequest[] = []
