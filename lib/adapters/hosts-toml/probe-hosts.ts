@@ -14,7 +14,7 @@ const remove = (path: string) => rm(path, { recursive: true, force: true }).catc
 /**
  * Calls `use` with a registry name that leads only to the endpoint at `url`, with its TLS settings and headers.
  * @param settings replace those of the endpoint
- * @returns undefined if the registry's hosts.toml lacks that endpoint
+ * @returns undefined if the registry's hosts.toml lacks that endpoint, or if the signal is aborted
  * @throws if `certsDir` is not writable
  */
 export async function withProbeName<T>(
@@ -22,7 +22,10 @@ export async function withProbeName<T>(
   registry: string,
   url: string,
   use: (name: string) => Promise<T>,
-  settings: Pick<HostEntry, 'headers' | 'dialTimeout'> = {},
+  {
+    signal,
+    ...settings
+  }: Pick<HostEntry, 'headers' | 'dialTimeout'> & { readonly signal?: AbortSignal } = {},
 ): Promise<T | undefined> {
   const found = await findHostsToml(certsDir, registry)
   const file = found && rebasePaths(`../${basename(found.dir)}`, found)
@@ -35,7 +38,8 @@ export async function withProbeName<T>(
       ...settings,
     }))
     .find((host) => addressOf(host) === url)
-  if (server === undefined) return undefined
+  // A stopping node has already removed its directories, and may exit before it would remove this one.
+  if (server === undefined || signal?.aborted) return undefined
   const folder = `starling-probe-${randomBytes(6).toString('hex')}.invalid`
   const text = renderHostsToml({ registry: folder, folder, hosts: [], server, secret: true }, 'nothing')
   try {

@@ -46,3 +46,13 @@ it('is private, counts as no registry, and is removed by cleanup', async () => {
   })
   assert.deepEqual(left, ['_default'])
 })
+
+it('is not created once the node is stopping, which may have removed the others already', async () => {
+  await using dir = await withDefault()
+  const stop = new AbortController()
+  const probing = withProbeName(dir.path, 'docker.io', cache, () => readdir(dir.path), {
+    signal: stop.signal,
+  })
+  stop.abort()
+  assert.equal(await probing, undefined)
+})
