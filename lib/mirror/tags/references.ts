@@ -111,11 +111,7 @@ export function createReferences(options: ReferencesOptions) {
     /** @param resolved undefined if the registry gets the pull */
     function report(resolved?: Resolved): void {
       if (!query.head || query.fromPeer || query.fromStarling) return
-      const name = {
-        registry,
-        repository: soleOriginal(registry, target.repository) ?? target.repository,
-        tag,
-      }
+      const name = { registry, repository: pulledRepository(registry, target.repository), tag }
       if (resolved === undefined) return void options.tags.served?.declined(name)
       const { digest, unchecked } = resolved
       const isFresh = target.kind === 'tag' && options.tagRules(registry).resolve === 'fresh'
@@ -168,6 +164,11 @@ export function createReferences(options: ReferencesOptions) {
     return originals.length === 1 ? originals[0] : undefined
   }
 
+  /** The repository under which a pull is recorded. An ambiguous name stays as containerd has requested it. */
+  function pulledRepository(registry: string, asked: string): string {
+    return soleOriginal(registry, asked) ?? asked
+  }
+
   function isBypassed(registry: string, asked: string, tag: string | undefined): boolean {
     const isRequested = (other: Reference) =>
       other.registry === registry &&
@@ -199,7 +200,7 @@ export function createReferences(options: ReferencesOptions) {
     // Both checks may wait for the registry, so they run concurrently.
     const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
     const reference = target.kind === 'tag' ? target.tag : target.digest
-    const name = { registry, repository: target.repository, reference }
+    const name = { registry, repository: pulledRepository(registry, target.repository), reference }
     const hasJustRefused = query.head && query.entry && options.tags.attempts?.refusalOf(name)
     const refusal = await access.refusal(registry, query, only, Boolean(hasJustRefused))
     if (refusal !== undefined) return miss(registry, 'private', refusal)
