@@ -19,10 +19,8 @@ export function containerdProbe(
       const { probePull } = await import('../adapters/stores/containerd/probe-pull.ts')
       return probePull(store.socket, name, rewrite?.(repository) ?? repository, signal)
     }
-    const settings = {
-      signal,
-      ...(connectTimeoutMs !== undefined && { dialTimeout: `${connectTimeoutMs}ms` }),
-    }
+    const settings =
+      connectTimeoutMs === undefined ? { signal } : { signal, dialTimeout: `${connectTimeoutMs}ms` }
     return (await withProbeName(certsDir, registry, url, pull, settings).catch(() => undefined)) ?? 'unknown'
   }
 }
