@@ -19,7 +19,7 @@ import {
   whilePulling,
 } from '../support/kube/chart.ts'
 import { type KubeCluster, refusePod, runPod, startKubernetes } from '../support/kube/cluster.ts'
-import { importImage, pushImage, sleepingImage } from '../support/kube/images.ts'
+import { importImage, pushImage, sleepingImage, toolImage } from '../support/kube/images.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
 import { codeBlocks } from '../support/manual.ts'
@@ -320,6 +320,22 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     assert.equal(await keysOn(second), '')
     assert.doesNotMatch(await second.type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q'), /starling-pod@/)
     await second.pull(registryImage)
+  })
+
+  it("the manual's commands delete the data on every node without SSH", async () => {
+    const hasData = (node: KubeMachine) => node.type('sh', '-c', 'ls /var/lib | grep -x starling || true')
+    assert.equal(await hasData(first), 'starling\n')
+    const image = 'images.test/tools/rm:1'
+    await importImage(cluster.machines, image, await toolImage('rm'))
+    await eventually(async () => (await kubectl('get', 'pods', ...inStarling, '-o', 'name')) === '', {
+      timeoutMs: 60_000,
+      intervalMs: 1000,
+    })
+    const [commands = ''] = codeBlocks('docs/install/uninstall.md', 'sh', "Delete the nodes' data")
+    const env = { PATH: process.env.PATH, HOME: cluster.dir, KUBECONFIG: cluster.control.kubeconfig }
+    await runOrFail('sh', ['-euc', commands.replace('busybox', image)], { env, timeoutMs: 180_000 })
+    for (const node of cluster.machines) assert.equal(await hasData(node), '')
+    await kubectl('delete', 'pods', '--all', ...inStarling)
   })
 
   if (!('missing' in programs)) installerUpgradeTests(() => cluster, programs, registryImage)

@@ -23,6 +23,15 @@ export async function sleepingImage(
   return buildImage({ seed, layers, entrypoint: ['/sleep', 'infinity'] })
 }
 
+/** An image that has one of the host's programs in its `PATH`. */
+export async function toolImage(name: string): Promise<PlatformImage> {
+  return buildImage({
+    seed: name,
+    layers: [{ sizeBytes: 0, files: await programFiles(name) }],
+    env: ['PATH=/'],
+  })
+}
+
 /** The Node.js that runs this, and what the command `starling` needs. */
 async function baseFiles(): Promise<TarFile[]> {
   const scripts = ['sh', 'env', 'dirname', 'readlink', 'uname'].map((name) => programFiles(name))
