@@ -1,39 +1,41 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { createReferences } from '../../../lib/mirror/tags/references.ts'
-import { fakeCatalog } from '../../support/fake-cluster.ts'
+import { RequestAccess } from '../../../lib/mirror/access/request-access.ts'
+import { PullAttempts } from '../../../lib/mirror/tags/pull-attempts.ts'
+import { fakeCatalog, fakeMembership } from '../../support/fake-cluster.ts'
+import { testControl } from '../../support/registry-control.ts'
 
 const registry = 'registry.test'
 
-/** Whether the check of access is told that the registry has just refused a pull of `refused`. */
-async function reusesRefusal(repository: string, refused: string): Promise<boolean | undefined> {
-  let hasJustRefused: boolean | undefined
-  const { begin } = createReferences({
-    catalog: fakeCatalog({ registries: [registry] }),
-    tagRules: () => ({ resolve: true, originals: (asked: string) => [asked.replace('cache/', '')] }),
-    access: {
-      async refusal(_registry, _query, _builds, isKnown) {
-        hasJustRefused = isKnown
-        return 'private'
-      },
-    },
-    tags: {
-      attempts: {
-        refusalOf: (name) => (name.repository === refused ? { state: 'refused', hasLogin: true } : undefined),
-      },
-    },
-    clock: { monotonicMs: () => 0 },
+for (const [repository, isReused] of [
+  ['team/app', true],
+  ['cache/team/app', true],
+  ['cache/team/other', false],
+] as const)
+  it(`the registry's refusal of team/app is ${isReused ? '' : 'not '}reused for a pull of ${repository}`, async (t) => {
+    t.mock.method(PullAttempts.prototype, 'refusalOf', (name: { repository: string }) =>
+      name.repository === 'team/app'
+        ? { state: 'refused', hasCredentials: false, hasLogin: true }
+        : undefined,
+    )
+    const refusal = t.mock.method(RequestAccess.prototype, 'refusal')
+    const control = testControl({
+      catalog: fakeCatalog({ registries: [registry] }),
+      membership: fakeMembership([]),
+      mirrors: () => ({ names: [registry], wildcard: false }),
+      private: [registry],
+      tagRules: () => ({
+        resolve: true,
+        disputed: 'refuse',
+        originals: (asked) => [asked.replace('cache/', '')],
+      }),
+    })
+    await control.lookup({
+      registry,
+      target: { kind: 'tag', repository, tag: '1' },
+      fromPeer: false,
+      head: true,
+      entry: 'first',
+    })
+    assert.equal(refusal.mock.calls[0]?.arguments[3], isReused)
   })
-  await begin(registry, {
-    target: { kind: 'tag', repository, tag: '1' },
-    head: true,
-    entry: 'first',
-  }).leftToUpstream()
-  return hasJustRefused
-}
-
-it("a pod's next secret reuses the registry's refusal, also under a rewritten name", async () => {
-  assert.equal(await reusesRefusal('team/app', 'team/app'), true)
-  assert.equal(await reusesRefusal('cache/team/app', 'team/app'), true)
-  assert.equal(await reusesRefusal('cache/team/other', 'team/app'), false)
-})
