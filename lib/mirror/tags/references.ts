@@ -200,8 +200,8 @@ export function createReferences(options: ReferencesOptions) {
     // Both checks may wait for the registry, so they run concurrently.
     const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
     const reference = target.kind === 'tag' ? target.tag : target.digest
-    const name = { registry, repository: pulledRepository(registry, target.repository), reference }
-    const hasJustRefused = query.head && query.entry && options.tags.attempts?.refusalOf(name)
+    const name = () => ({ registry, repository: pulledRepository(registry, target.repository), reference })
+    const hasJustRefused = query.head && query.entry && options.tags.attempts?.refusalOf(name())
     const refusal = await access.refusal(registry, query, only, Boolean(hasJustRefused))
     if (refusal !== undefined) return miss(registry, 'private', refusal)
     if (!isLocalTag) return undefined
