@@ -19,8 +19,6 @@ export interface RequestAccessOptions extends ManifestStore {
   >
   /** Whether a live node has imported the image under this repository, or this node is importing it. */
   readonly isImport: (image: BlobName) => boolean
-  /** Adopts the refusals of holders that run 0.7.0 or earlier, which do not announce them. Never rejects. */
-  readonly askOlderHolders?: (name: ManifestName) => Promise<void>
 }
 
 /**
@@ -59,15 +57,6 @@ export class RequestAccess {
     const { target, fromPeer, fromStarling = false, head = false, anonymous = false } = query
     const asksFirst = !fromPeer && !fromStarling && (head || target.kind === 'tag')
     if (!(asksFirst || anonymous)) return undefined
-    const { settings, askOlderHolders } = this.#options
-    if (!this.guards(registry) && settings().mode !== 'list') {
-      const reference = target.kind === 'tag' ? target.tag : target.digest
-      await Promise.all(
-        this.#options
-          .originalsOf(registry, target.repository)
-          .map((repository) => askOlderHolders?.({ registry, repository, reference })),
-      )
-    }
     if (!this.guards(registry)) return undefined
     if (await this.#isOpen(registry, query, builds, hasJustRefused)) return undefined
     const name = `${registry}/${target.repository}`

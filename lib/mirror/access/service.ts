@@ -10,7 +10,7 @@ import type { NodeConfig } from '../../base/core/config.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
-import { isReachable, type Member, memberFeatures } from '../../base/core/peer.ts'
+import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Rng, Service } from '../../base/core/ports.ts'
 import { isRepository } from '../../base/core/reference.ts'
@@ -147,11 +147,6 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
         // Each host applies its own rewrites to the original name.
         const [repository = manifest.repository] = options.originalsOf(manifest.registry, manifest.repository)
         return checkPull({ ...manifest, repository }, { endpoints, images, evidence, grants })
-      },
-      async askOlderHolders(name) {
-        const isOlder = ({ self, state, record }: Member) =>
-          !self && isReachable(state) && ((record.features ?? 0) & memberFeatures.tagNotes) === 0
-        if (options.membership.members().some(isOlder)) await images.refresh(name)
       },
       isImport: (image) => grants.of(image).importProof !== undefined || grants.isStaged(image),
     }),

@@ -2,8 +2,6 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
-import { RequestAccess } from '../../../lib/mirror/access/request-access.ts'
-import { fakeCatalog } from '../../support/fake-cluster.ts'
 import { digestOf, nameOf, type Script, startWorld } from './access-world.ts'
 
 async function startCredentials(script: Script) {
@@ -96,30 +94,6 @@ describe('a registry without endpoints', () => {
         [true, false, false],
       )
     })
-})
-
-describe('a holder that does not announce its refusals', () => {
-  it('is asked before a registry without endpoints counts as air-gapped', async () => {
-    await using world = await startCredentials(401)
-    await world.start({ holds: ['app:1'] })
-    await world.run(1_000)
-    world.later(401).hostCount = 0
-    const { images, settings } = await world.start()
-    const access = new RequestAccess({
-      images,
-      catalog: fakeCatalog({ registries: ['a.io'] }),
-      settings: () => ({ ...settings(), hasNoUpstream: () => true }),
-      originalsOf: (_, asked) => [asked],
-      askOlderHolders: (name) => images.refresh(name),
-      isImport: () => false,
-      checkPull: () => assert.fail(),
-      parentsOf: async () => [],
-      readLocal: async () => undefined,
-    })
-    assert.equal(access.guards('a.io'), false)
-    const target = { kind: 'tag', repository: 'app', tag: '1' } as const
-    assert.ok(await access.refusal('a.io', { registry: 'a.io', target, fromPeer: false }))
-  })
 })
 
 describe('the stored evidence of version 0.7.0', () => {

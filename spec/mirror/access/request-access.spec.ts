@@ -97,19 +97,6 @@ describe('a request', () => {
       assert.equal(access.isPrivate(registry, repository), isPrivate)
     }
   })
-
-  it('to a registry without endpoints is declined if an older holder reports a refusal', async () => {
-    let hasWithheld = false
-    const access = accessWith({
-      settings: () =>
-        resolvedAccess({ private: 'auto', hasNoUpstream: () => true, hasWithheld: () => hasWithheld }),
-      async askOlderHolders({ reference }) {
-        hasWithheld = reference === '1'
-      },
-    })
-    assert.equal(await access.refusal(registry, query(byTag('2'))), undefined)
-    assert.ok(await access.refusal(registry, query({})))
-  })
 })
 
 describe('a blob', () => {
@@ -209,20 +196,4 @@ it('a repository that the registry serves anonymously is not private', () => {
     [access.isPrivate(registry, repository), access.isPrivate(registry, 'bank/app')],
     [false, true],
   )
-})
-
-it('older holders are queried, also for a digest, only if their refusal could change the result', async () => {
-  for (const [settings, expected] of [
-    [{ private: 'auto', hasNoUpstream: () => true }, [build]],
-    [{ private: 'auto' }, []],
-    [{ private: ['other.test'] }, []],
-  ] as const) {
-    const queried: string[] = []
-    const access = accessWith({
-      settings: () => resolvedAccess(settings),
-      askOlderHolders: async ({ reference }) => void queried.push(reference),
-    })
-    await access.refusal(registry, query({ ...byDigest(build), head: true }))
-    assert.deepEqual(queried, expected)
-  }
 })
