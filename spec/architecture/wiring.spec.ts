@@ -13,8 +13,6 @@ import { findSpecs, tierOf } from '../support/test-run/spec-names.ts'
 
 const words = (text: string) => text.trim().split(/\s+/)
 
-const ignoredSetting = 'transfer.relay'
-
 /** They change neither a node nor a cluster. Some write a file that the user names. */
 const readingCommands = [
   ...words(
@@ -94,7 +92,7 @@ function assertCovered(all: readonly string[], tested: Iterable<string>, excused
 }
 
 it('every setting has a quick test that turns it on and off', () => {
-  assertCovered(settingsOf(configJsonSchema as Section), [...reloaded, ...restarted], [ignoredSetting])
+  assertCovered(settingsOf(configJsonSchema as Section), [...reloaded, ...restarted], [])
 })
 
 it('every key that reloads is changed on a running node', () => {

@@ -204,8 +204,3 @@ reloads('registry.stallTimeout', 'ends the wait for a stalled holder', {
   ...abandonsHolder,
   with: { flights: false },
 })
-
-reloads('transfer.stallTimeout', 'does the same', {
-  ...abandonsHolder,
-  with: { flights: false, 'registry.stallTimeout': undefined },
-})

@@ -48,16 +48,6 @@ reloads('flights', 'lets two concurrent pulls share one download', {
   },
 })
 
-reloads('transfer.mode', 'redirects containerd to the holder', {
-  cases: [
-    ['proxy', 200],
-    ['redirect', 307],
-  ],
-  observe: () => b.statusOf(b.layerUrl(small), { headers: { 'user-agent': 'containerd/v2.3.0' } }),
-  // Only a holder that was heard just now gets a redirect.
-  waits: true,
-})
-
 reloads('transfer.lazyPulls', 'lets a snapshotter mount a layer', {
   cases: [
     [true, 206],

@@ -15,6 +15,7 @@ import { isNodeName } from './formats.ts'
 import { hostKeyHint, hostOfKey } from './host-key.ts'
 import { reportRoleConflicts } from './join-config.ts'
 import { toNodeConfig } from './node-config.ts'
+import { findRemovedSettings } from './removed-settings.ts'
 import { createSchemaCheck } from './schema-check.ts'
 import { fillVariables, type Variables } from './variables.ts'
 import { pointerTo } from './yaml-reader.ts'
@@ -69,6 +70,13 @@ export function parseConfigFile(
       position: { file, line: 1, column: 1 },
     })
   }
+  // The schema would report these too, but without their replacements.
+  throwAll(
+    findRemovedSettings(source.value).map(({ setting, path, message }) => {
+      const place = source.placeOf(path.reduce(pointerTo, ''), setting.value === undefined ? 'key' : 'value')
+      return new StarlingError(code, message, { hint: setting.replacement, position: { file, ...place } })
+    }),
+  )
   const { errors, unknownKeys } = checkSchema(source, file, code)
   throwAll([...errors, ...unknownKeys])
   const given = source.value as ConfigDocument
@@ -99,10 +107,6 @@ function reportConflicts(
   if (document[longName] !== undefined && document[shortName] !== undefined) {
     report(`/${shortName}`, `${shortName} is an alias of ${longName}`, 'remove one of them')
   }
-  if (document.registry?.stallTimeout !== undefined && document.transfer?.stallTimeout !== undefined) {
-    const hint = 'remove one of them'
-    report('/transfer/stallTimeout', 'transfer.stallTimeout is an alias of registry.stallTimeout', hint)
-  }
   for (const key of ['resolveTags', 'flights'] as const) {
     const value = document[key]
     for (const host of Object.keys(typeof value === 'object' ? value : {})) {
@@ -119,10 +123,6 @@ function reportConflicts(
       `with trust.${origin} the node generates the other files itself`,
       `remove all but ${origin}`,
     )
-  }
-  if (config.trustKubelet !== undefined && (document.transfer?.mode ?? 'proxy') !== 'proxy') {
-    const message = "a peer could redirect containerd, with the kubelet's certificate, to the Kubernetes API"
-    report('/transfer/mode', `transfer.mode must be proxy with trust.kubelet: ${message}`, 'remove it')
   }
   const { plainListen } = config.registry
   if (plainListen !== undefined && !isLoopback(plainListen.host)) {

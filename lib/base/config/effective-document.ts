@@ -44,18 +44,12 @@ export function effectiveDocument(
 ): EffectiveDocument {
   const fill = (schema: Schema, value: unknown) => fillDefaults(schema, value, folder, ipv6)
   const { token: _secret, 'disable-default-endpoint': shortName, ...given } = document
-  const { stallTimeout, ...transfer } = given.transfer ?? {}
   const dataDir = given.dataDir ?? defaultDataDir
   const filled = fill(configJsonSchema, {
     ...(shortName !== undefined && { 'disable-default-registry-endpoint': shortName }),
     ...given,
     node: { name: hostname, ...given.node },
-    registry: {
-      ...(small && { workers: 1 }),
-      ...(stallTimeout !== undefined && { stallTimeout }),
-      ...given.registry,
-    },
-    transfer,
+    registry: { ...(small && { workers: 1 }), ...given.registry },
     store: fill(given.store?.type === 'oci-layout' ? ociLayoutStore : containerdStore, {
       type: 'containerd',
       ...given.store,

@@ -16,11 +16,8 @@ interface FlowDocument {
 
 /** `transfer:` of config.yaml. */
 export interface TransferDocument {
-  readonly mode?: TransferConfig['mode']
-  readonly relay?: boolean
   readonly verify?: TransferConfig['verify']
   readonly quarantine?: string
-  readonly stallTimeout?: string | undefined
   readonly stripeThreshold?: string
   readonly stripeWidth?: number
   readonly readAhead?: string
@@ -41,12 +38,6 @@ function flow(description: string, atOnce: number, atOncePerPeer: number): Schem
 }
 
 export const transferSection = section('Transfers between nodes', {
-  mode: choice(
-    'Proxy blobs, redirect containerd to a holder, or choose by size and client (auto)',
-    ['proxy', 'redirect', 'auto'],
-    'proxy',
-  ),
-  relay: flag('Deprecated and ignored; accepted so that existing configurations keep working', true),
   verify: choice(
     'Verify blobs when sending and receiving them; off trusts every node and disk',
     ['full', 'off'],
@@ -58,10 +49,6 @@ export const transferSection = section('Transfers between nodes', {
     '1s',
     '30d',
   ),
-  stallTimeout: text('starling-duration', 'Alias of registry.stallTimeout', '2s', {
-    minDuration: '100ms',
-    maxDuration: '5m',
-  }),
   stripeThreshold: text('starling-size', 'Larger blobs may come from several holders in parallel', '8MiB', {
     default: '8MiB',
   }),
@@ -96,8 +83,7 @@ export const transferSection = section('Transfers between nodes', {
 export function normaliseTransfer(given: TransferDocument = {}, limits = diskLimits()): TransferConfig {
   const document = fillDefaults(transferSection, given) as Filled<TransferDocument>
   return {
-    mode: document.mode,
-    relay: document.relay,
+    mode: 'proxy',
     verify: document.verify,
     quarantineMs: milliseconds(document.quarantine),
     stripeThresholdBytes: parseSizeBytes(document.stripeThreshold) ?? 0,

@@ -53,8 +53,6 @@ export interface FlowConfig {
 export interface TransferConfig {
   /** Whether blobs are proxied or containerd is redirected to a holder. `auto` decides per request. */
   readonly mode: 'proxy' | 'redirect' | 'auto'
-  /** @deprecated Has no effect. It is accepted so that configurations written for 0.1.0 keep working. */
-  readonly relay?: boolean
   /** With `off`, neither the sender nor the receiver verifies blobs. */
   readonly verify: 'full' | 'off'
   /** The length of a peer's first quarantine for corrupt data. */

@@ -22,9 +22,15 @@ const bad: readonly (readonly [what: string, content: string | Uint8Array, ...li
   ['a rate that would count as a stall', 'transfer:\n  upload: { rate: 10KiB/s }\n', 'c.yaml:2:19: '],
   ['a rate without a time unit', 'transfer: { download: { ratePerPeer: 10MiB } }\n', 'c.yaml:1:38: '],
   [
-    'the stall timeout under both of its names',
+    'a removed key that has a successor',
     'registry: { stallTimeout: 1s }\ntransfer: { stallTimeout: 1s }\n',
-    'c.yaml:2:27: transfer.stallTimeout is an alias of registry.stallTimeout; remove one of them',
+    'c.yaml:2:13: the key transfer.stallTimeout (set to 1s) has been removed; use registry.stallTimeout instead',
+  ],
+  [
+    'removed keys, even if they are empty or have their former default',
+    'transfer:\n  mode: proxy\n  relay:\n',
+    'c.yaml:2:3: the key transfer.mode (set to proxy) has been removed; delete the key, because Starling always proxies blobs',
+    'c.yaml:3:3: the key transfer.relay has been removed; delete the key, which had no effect',
   ],
   ['an empty file', '', 'c.yaml:1:1: the file is empty; write {} to use all defaults'],
   ['only comments', '# nothing\n', 'c.yaml:1:1: the file is empty'],

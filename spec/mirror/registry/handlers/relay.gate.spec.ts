@@ -18,8 +18,8 @@ const cluster = await makeTestCluster({ nodes: ['asking', 'holder'].map((name) =
 const node = (name: string): CredentialSet => cluster.get(name) as CredentialSet
 const asContainerd = { headers: { 'user-agent': 'containerd/v2.1.5' } }
 
-test('transfer.relay is accepted, and large blobs still go through the verifying proxy', async () => {
-  const limits = { transfer: normaliseTransfer({ relay: true }) }
+test('large blobs go through the verifying proxy', async () => {
+  const limits = { transfer: normaliseTransfer() }
   await using holder = await startPlane(node('holder'), { host: '127.0.41.1' })
   await using asking = await startPlane(node('asking'), { host: '127.0.41.2', limits })
   asking.control.candidates = [candidateOf(node('holder'), holder.endpoint)]
