@@ -40,7 +40,7 @@ const keyOfField: Readonly<Record<string, string | undefined>> = {
   freshTags: 'resolveTags',
   currentTags: 'resolveTags',
 }
-const fieldsWithoutKey = ['registriesText', 'revision', 'unchosen']
+const fieldsWithoutKey = ['registriesText', 'revision']
 
 const quickTier = findSpecs()
   .filter((file) => tierOf(file) === 'quick')

@@ -95,6 +95,8 @@ function baseConfig(
     ops: { socket: join(place.dir, 'ops.sock') },
     log: { level: logLevel },
     shutdownGrace: '5s',
+    private: [],
+    resolveTags: true,
     certsDir: join(place.dir, 'certs.d'),
   }
 }

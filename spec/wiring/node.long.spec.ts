@@ -309,15 +309,12 @@ changes('starling trust renew', 'replaces the certificates of a running node', a
   await becomes(servedDays, 200)
 })
 
-it("the first lines of the chart's config.yaml reach the status", async (t) => {
+it("the first line of the chart's config.yaml reaches the status", async (t) => {
   t.after(() => cluster.reload({}))
   const revisionOf = async () => (await a.view.cluster?.())?.nodes[0]?.configRevision
   assert.equal(await revisionOf(), undefined)
-  await a.reload({}, '# revision: 0123abcd\n# unchosen: private\n')
-  await becomes(
-    async () => [await revisionOf(), a.problems().includes('PRIVATE_NOT_SET')],
-    ['0123abcd', true],
-  )
+  await a.reload({}, '# revision: 0123abcd\n')
+  await becomes(revisionOf, '0123abcd')
 })
 
 it("the node watches its disks and containerd's settings", async (t) => {

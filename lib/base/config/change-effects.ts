@@ -33,7 +33,6 @@ const effects: Readonly<Record<keyof NodeConfig, ChangeEffect>> = {
   registries: 'at once',
   registriesText: 'at once',
   revision: 'at once',
-  unchosen: 'at once',
   trust: 'at once',
   images: 'at once',
   certsDir: 'at once',

@@ -11,8 +11,8 @@ import { type LoadedConfig, parseConfigFile } from './config-file.ts'
 import type { NodeRole } from './join-config.ts'
 import { emptyRegistries, parseRegistries, type RegistriesPlan } from './registries-file.ts'
 
-/** Comments instead of keys, so that older versions accept the file. */
-const chartHeader = /^# revision: ([\w.-]{1,40})\r?\n(?:# unchosen: ([\w ]{1,200}))?/
+/** The Helm chart identifies its values in a comment on the first line. */
+const chartHeader = /^# revision: ([\w.-]{1,40})\r?\n/
 
 const reasons: Readonly<Record<string, readonly [message: string, hint: string]>> = {
   ENOENT: ['the file does not exist', 'specify another file with --config, or create it'],
@@ -88,9 +88,9 @@ export async function readConfigFile(file: string, role?: NodeRole): Promise<Loa
     })
   }
   adviseForProcess({ configFile: resolve(file), config: read.config })
-  const [, revision, unchosen] = chartHeader.exec(new TextDecoder().decode(content)) ?? []
+  const [, revision] = chartHeader.exec(new TextDecoder().decode(content)) ?? []
   if (revision === undefined) return read
-  return { ...read, config: { ...read.config, revision, ...(unchosen && { unchosen: unchosen.split(' ') }) } }
+  return { ...read, config: { ...read.config, revision } }
 }
 
 /**

@@ -22,6 +22,9 @@ import { defaultTrustFolder, trustFileNames } from './trust-files.ts'
 
 export const defaultDataDir = '/var/lib/starling'
 
+/** `resolveTags` for each registry that the configuration does not cover. */
+export const defaultTagMode = 'current'
+
 /** The only string that is allowed besides true and false. */
 const orFresh = (...type: string[]): Schema => ({
   if: { type },
@@ -257,7 +260,10 @@ export const configJsonSchema: Schema = {
     ),
     private: privateSchema,
     public: section('Exceptions to private: images that any pod may pull from peers', {
-      imports: flag('Images that were imported on a node; true by default with private: credentials', false),
+      imports: flag(
+        'Images that were imported on a node; false by default unless private is credentials',
+        true,
+      ),
       repositories: list(
         text('starling-private-name', 'A registry or repository prefix', 'docker.io/library'),
         'Registries or repository prefixes that always count as public',
@@ -301,8 +307,8 @@ export const configJsonSchema: Schema = {
         description: 'For this registry',
         examples: ['current'],
       },
-      default: true,
-      examples: ['current', '{docker.io: current}'],
+      default: defaultTagMode,
+      examples: [true, '{docker.io: true}'],
     },
     flights: {
       type: ['boolean', 'object'],

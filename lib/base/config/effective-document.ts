@@ -5,12 +5,18 @@ import { formatEndpoint } from '../core/peer.ts'
 import { canonicalRegistry } from '../core/reference.ts'
 import { escapeLookalikes } from '../system/lookalikes.ts'
 import type { ConfigDocument } from './config-document.ts'
-import { configJsonSchema, containerdStore, defaultDataDir, ociLayoutStore } from './config-schema.ts'
+import {
+  configJsonSchema,
+  containerdStore,
+  defaultDataDir,
+  defaultTagMode,
+  ociLayoutStore,
+} from './config-schema.ts'
 import { defaultPorts, endpoints, hostPort, toList } from './config-values.ts'
 import { type Filled, fillDefaults } from './fill-defaults.ts'
 import { hostOfKey } from './host-key.ts'
 import { isJoined, type NodeRole } from './join-config.ts'
-import { isPrivateMode, privateNameOf } from './private-names.ts'
+import { isPrivateMode, privateNameOf, privateSchema } from './private-names.ts'
 import type { Schema } from './schema-parts.ts'
 import { defaultTrustFolder, issuedTrustFolder, joinedTrustFolder, trustFilesIn } from './trust-files.ts'
 
@@ -45,6 +51,7 @@ export function effectiveDocument(
   const fill = (schema: Schema, value: unknown) => fillDefaults(schema, value, folder, ipv6)
   const { token: _secret, 'disable-default-endpoint': shortName, ...given } = document
   const dataDir = given.dataDir ?? defaultDataDir
+  const privateImages = given.private ?? privateSchema.default
   const filled = fill(configJsonSchema, {
     ...(shortName !== undefined && { 'disable-default-registry-endpoint': shortName }),
     ...given,
@@ -56,14 +63,14 @@ export function effectiveDocument(
     }),
     trust: trustFiles(document, dataDir, role),
     images: { dir: posix.join(dataDir, 'images'), ...given.images },
-    private: isPrivateMode(given.private) ? given.private : canonicalNames(given.private),
+    private: isPrivateMode(privateImages) ? privateImages : canonicalNames(privateImages),
     public: {
       ...given.public,
-      imports: given.public?.imports ?? given.private === 'credentials',
+      imports: given.public?.imports ?? privateImages === 'credentials',
       repositories: canonicalNames(given.public?.repositories),
     },
-    resolveTags: byRegistry(given.resolveTags),
-    flights: byRegistry(given.flights),
+    resolveTags: { '*': defaultTagMode, ...byRegistry(given.resolveTags) },
+    flights: given.flights === true ? {} : byRegistry(given.flights),
   }) as EffectiveDocument
   const { p2p, bootstrap, supervisor, server } = filled
   return {
@@ -107,11 +114,11 @@ function canonicalNames(value: string | readonly string[] = []): string[] {
   return [...new Set(toList(value).flatMap((name) => privateNameOf(name) ?? []))]
 }
 
-/** Values by canonical host; empty if the value is `true` for all. */
+/** Values by canonical host. `*` covers the other registries. */
 function byRegistry<T extends boolean | string>(
   value: T | Readonly<Record<string, T>> | undefined = {},
 ): Record<string, T> {
-  if (typeof value !== 'object') return value === true ? {} : { '*': value }
+  if (typeof value !== 'object') return { '*': value }
   return Object.fromEntries(
     Object.entries(value).map(([key, on]) => [canonicalRegistry(hostOfKey(key) ?? key), on]),
   )

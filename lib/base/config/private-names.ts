@@ -13,8 +13,8 @@ export const privateSchema = {
   uniqueItems: true,
   description:
     'Registries or repository prefixes whose pulls the upstream registry must authorize; credentials: every image that was neither imported nor served anonymously; auto: every image that is not public now',
-  default: [],
-  examples: ['credentials', '[registry.example.com, docker.io/mycompany]'],
+  default: 'credentials',
+  examples: ['[]', '[registry.example.com, docker.io/mycompany]'],
 }
 
 export function isPrivateMode(value: unknown): value is 'auto' | 'credentials' {

@@ -3,6 +3,7 @@ import type { HostsSnapshot } from '../core/hosts-snapshot.ts'
 import { OfferFilter } from '../core/reference.ts'
 import { resolveConfig } from '../core/resolved-config.ts'
 import type { AccessSettings, TagRules } from '../core/settings.ts'
+import { defaultTagMode } from './config-schema.ts'
 import { mirrorUrl } from './mirror-url.ts'
 import { compileReferencePattern } from './reference-pattern.ts'
 import type { RegistriesPlan } from './registries-file.ts'
@@ -17,7 +18,7 @@ export function offerFilter({ excludeReferences, shareLatest = false }: NodeConf
 /** `resolveTags` for a registry. */
 export function resolveTagsOf(config: NodeConfig, registry: string): ResolveTags {
   const { tagModes } = resolveConfig(config)
-  return tagModes.get(registry) ?? tagModes.get('*') ?? true
+  return tagModes.get(registry) ?? tagModes.get('*') ?? defaultTagMode
 }
 
 /** Whether peers resolve a registry's tags only if the registry cannot, so that Starling must be able to request it. */

@@ -145,8 +145,6 @@ export interface NodeConfig {
   readonly registries: string
   /** The content of registries.yaml, if an embedding program supplies it. No file is read then. */
   readonly registriesText?: string
-  /** From a second line `# unchosen: KEY…`, in which the Helm chart lists the risky defaults that the operator has not confirmed. */
-  readonly unchosen?: readonly string[]
   /** From a first line `# revision: ID` in the file, with which the Helm chart identifies its values. */
   readonly revision?: string
   /** The role that the configuration was validated for, if any. */
@@ -219,7 +217,7 @@ export interface NodeConfig {
   readonly manageHosts?: boolean
   /** The node removes its entries from `certsDir` at a graceful shutdown. */
   readonly removeHostsAtStop?: boolean
-  /** Whether peers resolve tags, by registry. `*` covers the rest. Default true. */
+  /** Whether peers resolve tags, by registry. `*` covers the rest. */
   readonly resolveTags?: Readonly<Record<string, boolean>>
   /** The keys of `resolveTags` that are set to `fresh`. */
   readonly freshTags?: readonly string[]

@@ -80,7 +80,6 @@ export const problemSummaries = {
   REGISTRY_HOSTS_UNKNOWN: "a registry's endpoints are unknown",
   REGISTRY_BLOCKED: 'only Starling blocks a registry that K3s or RKE2 allows',
   REGISTRY_LIMIT_REACHED: 'further registries are not mirrored',
-  TAGS_UNCHECKED: 'moved tags are not detected',
   TAG_DISPUTED: 'nodes hold different images under one tag',
   BLOB_CORRUPT: 'a local blob does not match its digest',
   PEER_QUARANTINED: 'a peer sent corrupt data',

@@ -179,7 +179,6 @@ export const problemCatalog = {
       `Unless the block is intended, ${set({ blockedRegistries: null, 'disable-default-registry-endpoint': null })}`,
   ),
   REGISTRY_LIMIT_REACHED: warning(() => `List the important registries under ${key('mirrors')}`),
-  TAGS_UNCHECKED: warning(() => set({ resolveTags: 'current' })),
   TAG_DISPUTED: warning(() => `Pull the tag again on outdated nodes, or ${set({ resolveTags: 'current' })}`),
   BLOB_CORRUPT: warning('Remove the image, and pull it again'),
   PEER_QUARANTINED: warning((node) => `Repair that peer, and run ${command('peers release PEER', node)}`),

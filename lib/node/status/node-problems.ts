@@ -26,7 +26,6 @@ import { catalogSizeLine } from './catalog-size.ts'
 import { certificateLines } from './certificate-lines.ts'
 import { contactLines } from './contact-lines.ts'
 import { costProblems } from './containerd-view.ts'
-import { defaultProblems } from './default-problems.ts'
 import { disputeLines } from './disputes.ts'
 import { sharedKeyProblems } from './shared-keys.ts'
 import { silenceOf, silenceProblems } from './silence-line.ts'
@@ -84,7 +83,6 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   problems.push(...[mirror.problem(), sources.cpu.problem()].filter((found) => found !== undefined))
   return [
     ...problems,
-    ...defaultProblems(config),
     ...importProblems(findings.imports),
     ...certificateLines(findings.certificates, config, isJoined, clock.wallMs()),
     ...(network === undefined ? [] : networkProblems(network, sources, findings)),

@@ -68,15 +68,9 @@ const head = '# Written by starling install; yours to change. All keys: starling
 
 /**
  * Plans config.yaml, registries.yaml and the token file. Default settings are omitted.
- * @param checksTags false for an existing installation without `resolveTags: current`, whose behaviour an upgrade keeps
- * @param keepsUsed likewise for `keepUsed`
+ * @param keepsUsed false for an existing installation without `keepUsed`, whose disk use an upgrade must not raise
  */
-export function planFiles(
-  facts: MachineFacts,
-  { role, join }: InstallRole,
-  checksTags = true,
-  keepsUsed = true,
-): PlannedFile[] {
+export function planFiles(facts: MachineFacts, { role, join }: InstallRole, keepsUsed = true): PlannedFile[] {
   const listen = (kind: keyof typeof ports) => {
     const port = choose(ports[kind], facts.takenPorts)
     return port === undefined ? undefined : { listen: `*:${port}` }
@@ -93,7 +87,6 @@ export function planFiles(
     store: place === undefined ? undefined : { socket: place.socket },
     certsDir: place?.certsDir,
     manageHosts: true,
-    resolveTags: checksTags ? 'current' : undefined,
     keepUsed: keepsUsed ? { enabled: true } : undefined,
   }
   const registries = { mirrors: { '*': {} } }

@@ -43,11 +43,6 @@ describe('the files of starling install', () => {
     })
   }
 
-  it('check tags at the registry, except after an upgrade from a configuration that does not', () => {
-    assert.deepEqual(planned({}, agent).config.currentTags, ['*'])
-    assert.doesNotMatch(planFiles(plain, agent, false)[0]?.text ?? '', /resolveTags/)
-  })
-
   it('store the join token in an owner-only file, not in config.yaml', () => {
     const { files, config } = planned({}, agent)
     const secret = files.filter(({ text }) => text.includes('secret'))
@@ -69,7 +64,7 @@ describe('the files of starling install', () => {
 
 it('a new installation keeps the images that have run, and an upgrade does not start to', () => {
   const configOf = (keepsUsed?: boolean) =>
-    parseConfig(planFiles(plain, { role: 'server' }, true, keepsUsed)[0]?.text ?? '', '/x/c.yaml', {
+    parseConfig(planFiles(plain, { role: 'server' }, keepsUsed)[0]?.text ?? '', '/x/c.yaml', {
       hostname: 'h',
       role: 'server',
     })

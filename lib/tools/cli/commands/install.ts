@@ -2,7 +2,6 @@ import type { Command } from 'commander'
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
-import { resolveConfig } from '../../../base/core/resolved-config.ts'
 import type { FileState } from '../../host-installer/machine.ts'
 import type { InstallRole, PlannedFile } from '../../host-installer/plan.ts'
 import { configureContainerd } from '../containerd-settings.ts'
@@ -101,13 +100,11 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   if (!dryRun) machine.mustBeRoot()
   const installed = await readConfig(configFile, role.role).catch(() => undefined)
   const ownPorts = installed === undefined ? [] : portsOf(installed)
-  const checksTags =
-    installed === undefined || [...resolveConfig(installed).tagModes.values()].includes('current')
   const keepsUsed = installed === undefined || installed.keepUsed !== undefined
   const facts = await machine.readMachine(new Set(ownPorts))
   const unit = planUnit(await machine.readUnitTemplate(), await machine.runningProgram(), role.role)
   const withSystemd = machine.hasSystemd()
-  const planned = [...planFiles(facts, role, checksTags, keepsUsed), ...(withSystemd ? [unit] : [])]
+  const planned = [...planFiles(facts, role, keepsUsed), ...(withSystemd ? [unit] : [])]
   const before = await readRecord()
   const written = new Map<PlannedFile, FileState>()
   for (const file of planned) {
@@ -119,10 +116,6 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
     if (what === 'written' && !dryRun) await writeRecorded(file, state === 'absent')
     reportFile(context, file, what, dryRun)
   }
-  if (installed !== undefined && resolveConfig(installed).tagModes.size === 0)
-    context.note(
-      `Tags that are pushed again keep their old build. To check them, add "resolveTags: current" to ${configFile}.`,
-    )
   if (installed === undefined) context.note(`The cluster keeps ${keepUsedText()}.`)
   if (!keepsUsed) context.note(`To keep ${keepUsedText()}, add "keepUsed: {enabled: true}" to ${configFile}.`)
   if (dryRun) {
