@@ -4,7 +4,6 @@ import { resolveConfig } from '../base/core/resolved-config.ts'
 import type { TagRules } from '../base/core/settings.ts'
 import { hostPlatform } from '../base/system/host-platform.ts'
 import { createImageAccess } from '../mirror/access/service.ts'
-import type { RateService } from '../mirror/routing/rates/service.ts'
 import { MachineTags } from '../mirror/tags/machine-tags.ts'
 import { originalNamesIn } from '../mirror/tags/original-names.ts'
 import { TagSource } from '../mirror/tags/tag-source.ts'
@@ -15,7 +14,6 @@ import { createTags } from './tags.ts'
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'quarantine' | 'store'> {
   readonly rpc: PeerRpc
   readonly manifests: ManifestReader
-  readonly askHolder: RateService['askHolder']
 }
 
 /** Creates the services behind a pull's first request, which decide on access to the image and resolve its tag. */

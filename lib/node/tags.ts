@@ -5,7 +5,7 @@ import { isInCluster, type TagName } from '../base/core/cluster.ts'
 import { complete } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
 import type { TagRules } from '../base/core/settings.ts'
-import { type BuildSources, buildFacts } from '../mirror/tags/build-facts.ts'
+import { buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import { FailedPulls } from '../mirror/tags/failed-pulls.ts'
 import { HidingImports } from '../mirror/tags/hiding-imports.ts'
@@ -25,7 +25,6 @@ import { createOutages, type OutageOptions } from './outages.ts'
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'machineTags'> {
   readonly tagRules: (registry: string) => TagRules
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
-  readonly askHolder: BuildSources['askHolder']
 }
 
 type Options = OutageOptions & Pick<PeerNetworkOptions, 'metrics' | 'rng'>
@@ -33,11 +32,11 @@ type Options = OutageOptions & Pick<PeerNetworkOptions, 'metrics' | 'rng'>
 /** Creates the services that resolve tags. */
 export function createTags(options: Options, parts: Parts): NodeTags {
   const { config, upstream, registryClient: client, clock, rng, log, metrics } = options
-  const { catalog, membership, machineTags, tagRules, askHolder } = parts
+  const { catalog, membership, machineTags, tagRules } = parts
   const { images, settings: rules } = parts.imageAccess
   const filter = offerFilter(config)
   const isCurrent = (registry: string) => tagRules(registry).resolve === 'current'
-  const facts = buildFacts({ catalog, membership, client, images, rules, askHolder })
+  const facts = buildFacts({ catalog, client, images, rules })
   const pulls = new TagPulls(clock)
   const notes = new TagNotes({
     catalog,

@@ -7,9 +7,8 @@ import { createContainer } from '../support/containers.ts'
 import { dockerImage, dockerList } from '../support/docker-schema.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
-import { installedSettings, managedHosts, withoutInstalled } from '../support/installed.ts'
+import { installedSettings, managedHosts } from '../support/installed.ts'
 import { buildImage, hostPlatform, type TestImage, without } from '../support/oci-image.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import {
@@ -24,7 +23,6 @@ import {
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
 const layerBytes = 1_000_000
-const release070 = '7e43d5e8'
 
 describe('with resolveTags: current', { skip: skipLab }, () => {
   let lab: Lab
@@ -220,32 +218,6 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
       if (label !== 'list0') await assert.rejects(pull(lab.node(2), `${registry}/${target}`))
     })
   }
-
-  it('uses the latest and the imports of a node of 0.7.0, which shows no notes', {
-    skip: beyondGate || skipWithoutReleased(release070),
-  }, async () => {
-    const old = lab.node(0)
-    for (const { starling } of lab.nodes) await setPrivate(starling, 'credentials', installedSettings)
-    await setPrivate(old.starling, 'credentials', { ...withoutInstalled, resolveTags: true })
-    await old.starling.stop()
-    old.starling.bin = await releasedBin(release070)
-    await old.starling.start()
-    const [latest, imported] = ['open/mixed:latest', 'open/mixed:imported']
-    const [first, patched] = [await push(latest, 'old'), await push(imported, 'patched')]
-    await push(imported, 'registry')
-    await gets(old, latest, first)
-    await lab.import(0, `${registry}/${imported}`, patched)
-    await readyForOutage(lab.node(1), imported, patched)
-    await gets(lab.node(1), imported, patched)
-    await readyForOutage(lab.node(1), latest, first)
-    intercept = async () => 503
-    await gets(lab.node(1), latest, first)
-    intercept = undefined
-    const moved = await push(latest, 'new')
-    for (const node of [lab.node(1), old]) await gets(node, latest, moved)
-    const items = await old.starling.ops<ImageView[]>('images')
-    assert.ok(items.every(({ tag }) => !tag.startsWith('_')))
-  })
 
   it('without a check, holders that have vanished delay only the request for the tag', async (t) => {
     const [puller, holders] = [lab.node(2), [lab.node(0), lab.node(1)]]

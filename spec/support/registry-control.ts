@@ -56,7 +56,6 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
     ...common,
     builds,
     isUnavailable: async () => false,
-    olderImports: async () => [],
     publicBy: () => undefined,
     isUnrestricted: () => true,
     hasOtherMirror: () => false,

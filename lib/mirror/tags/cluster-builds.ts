@@ -8,7 +8,7 @@ import { definingImports, isOfImport, majorityDigest, newest } from './rules/bui
 import type { TagNotes } from './tag-notes.ts'
 
 export interface ClusterBuildsOptions {
-  readonly catalog: Pick<CatalogService, 'findTag' | 'carriesGrants'>
+  readonly catalog: Pick<CatalogService, 'findTag'>
   readonly machineTags: Pick<MachineTags, 'find' | 'known'>
   readonly notes: Pick<TagNotes, 'of' | 'isOwn'>
   readonly images: Pick<OpenImages, 'accessOf'>
@@ -91,7 +91,7 @@ export class ClusterBuilds {
   }
 
   #searches(name: TagName, { platform, only }: BuildQuery) {
-    const { catalog, notes, images, tagRules } = this.#options
+    const { notes, images, tagRules } = this.#options
     const { registry, repository, tag: reference } = name
     const { resolve, disputed } = tagRules(registry)
     const all: MachineTagOptions = { platform, only, majority: disputed === 'majority' }
@@ -101,11 +101,9 @@ export class ClusterBuilds {
       rank: (digest) => newest(known.filter((note) => note.digest === digest)),
       isOwn: (digest) => platform === undefined && notes.isOwn(name, digest),
       isOpen: (digest) => images.accessOf({ registry, repository, reference, digest }).isOpen,
-      // An import or a local build may hide the registry's index, so it suits only its own platform. Notes travel only with grants.
+      // An import or a local build may hide the registry's index, so it suits only its own platform.
       isPulled: (digest) =>
-        platform === undefined &&
-        catalog.carriesGrants() &&
-        !known.some((note) => note.digest === digest && isOfImport(note)),
+        platform === undefined && !known.some((note) => note.digest === digest && isOfImport(note)),
       ...all,
     }
     const imports = this.imports(name).filter((digest) => only?.includes(digest) ?? true)

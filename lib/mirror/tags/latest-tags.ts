@@ -2,8 +2,8 @@ import type { CatalogService } from '../../base/core/cluster.ts'
 import { lookupOf } from './machine-tags.ts'
 
 /**
- * Returns a catalog that also resolves `latest` for the given registries. Every node already lists that name, whatever its version and
- * its `shareLatest`, so nothing new is announced that an older node could serve without a check.
+ * Returns a catalog that also resolves `latest` for the given registries. Every node lists that name, whatever its `shareLatest`, so
+ * nothing is announced that a node with `resolveTags: true` could serve without a check.
  */
 export function withLatestTags(
   catalog: CatalogService,

@@ -36,8 +36,6 @@ export interface TagResolverOptions {
   readonly isUnavailable: (part: RequestedPart) => Promise<boolean>
   /** Whether containerd has received the page that a check has found. */
   readonly hasPage?: (registry: string, check: TagCheck) => boolean
-  /** The builds that nodes of 0.7.0 or earlier, which announce no notes, have imported. Never rejects. */
-  readonly olderImports: (name: TagName) => Promise<readonly Digest[]>
   /** Returns undefined unless the access rules have a reason of their own to open the build. */
   readonly publicBy: (name: TagName, digest: Digest) => PublicBasis | undefined
   /** Whether `private` does not cover the repository, so that no grant records an anonymous response. */
@@ -142,7 +140,7 @@ export class TagResolver {
     only: readonly Digest[],
     startCheck: () => Promise<TagCheck>,
   ): Promise<ResolvedTag> {
-    const { builds, olderImports } = this.#options
+    const { builds } = this.#options
     // To choose among the cluster's builds, the node must read their manifests and configurations from peers. That is unnecessary if
     // the registry confirms the tag, so the choice starts only when it is needed.
     let choosing: Promise<ClusterBuild> | undefined
@@ -160,21 +158,16 @@ export class TagResolver {
       publicBy: this.#publicBy(name, early?.digest),
     }
     if (decideTag(name.registry, facts).basis === 'registry') {
-      const [older, lastPull] = [olderImports(name), this.#lastPull(name, entry, startCheck())]
+      const lastPull = this.#lastPull(name, entry, startCheck())
       // If the check stalls, the registry may be down, and the pull will need the cluster's build. The choice then starts in parallel,
       // so that the pull does not wait for it after the check.
       within(stallMs, startCheck()).catch(choose)
       const check = await startCheck()
-      const isUnchanged = check.state === 'served' && held.includes(check.digest)
-      const imported = isUnchanged || check.state === 'no-upstream' ? [] : await older
-      // The age of an older node's import is unknown, so any pulled build leaves the decision to the registry.
-      const isImport =
-        held.every((digest) => imported.includes(digest)) && (await choose()).digest !== undefined
       const hasPage = this.#options.hasPage?.(name.registry, check) === true
       const needsBasis =
         hasPage || (await lastPull).hasDownloadFailed || (entry !== 'first' && check.state !== 'served')
       const publicBy = needsBasis ? this.#publicBy(name, (await choose()).digest) : undefined
-      facts = { ...facts, check, isImport, publicBy, hasPage, ...(await lastPull) }
+      facts = { ...facts, check, publicBy, hasPage, ...(await lastPull) }
     }
     if (entry !== undefined && !isPassive && decideTag(name.registry, facts).basis === 'unchecked') {
       const check = facts.check ?? this.#options.pulls.last(name)?.check ?? (await startCheck())

@@ -27,7 +27,7 @@ type Parts = Pick<SourceSelectorOptions, 'catalog' | 'membership' | 'quarantine'
 
 export interface NodeSources {
   readonly selector: SourceSelector
-  readonly rates: Service & Pick<RateService, 'askHolder'>
+  readonly rates: Service
   readonly manifests: ManifestReader
   readonly readAhead: ReadAhead
   storeChanged(change: StoreChange): void

@@ -29,7 +29,6 @@ export async function createLookupServices(
     quarantine,
     rpc,
     store,
-    askHolder: (holder, blob) => sources.rates.askHolder(holder, blob),
   })
   const retention = await createLayerRetention(config, complete(options, { catalog, filter }))
   const createdMs = clock.monotonicMs()

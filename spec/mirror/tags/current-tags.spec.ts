@@ -150,12 +150,6 @@ describe('resolveTags: current', () => {
     assert.deepEqual(await other.pull(), ['moved', b])
   })
 
-  it('the import of an older node wins', async () => {
-    const { state, start } = createCluster({ olderImports: async () => [a] })
-    state.registry = serves(b)
-    assert.deepEqual(await (await start(0, { digest: a, origin: 'pulled' })).pull(), ['import', a])
-  })
-
   it('counts the holders of latest together, whether or not they share that tag', () => {
     const [one, two] = [fakeMember('one').record.peerId, fakeMember('two').record.peerId]
     const catalog = {
@@ -170,15 +164,13 @@ describe('resolveTags: current', () => {
 })
 
 describe('an image for another architecture, such as a volume', () => {
-  for (const [origin, carriesGrants, expected] of [
-    ['pulled', true, a],
-    ['imported', true, undefined],
-    ['built', true, undefined],
-    ['pulled', false, undefined],
+  for (const [origin, expected] of [
+    ['pulled', a],
+    ['imported', undefined],
+    ['built', undefined],
   ] as const)
-    it(`is ${expected ? '' : 'not '}served in an outage if it was ${origin}${carriesGrants ? '' : ', but its origin is not announced'}`, async () => {
-      const { state, start, architectures } = createCluster()
-      state.carriesGrants = carriesGrants
+    it(`is ${expected ? '' : 'not '}served in an outage if it was ${origin}`, async () => {
+      const { start, architectures } = createCluster()
       architectures.set(a, 'riscv64')
       await start(0, { digest: a, origin })
       assert.deepEqual(await (await start(1)).pull(), ['unchecked', expected])

@@ -26,7 +26,7 @@ function resolverWith(known: readonly TagNote[], { isUnrestricted = false, depen
   const clock = { monotonicMs: () => 0, wallMs: () => 0 }
   return new TagResolver({
     builds: new ClusterBuilds({
-      catalog: { findTag: () => ({ state: 'disputed', sides: sides() }), carriesGrants: () => true },
+      catalog: { findTag: () => ({ state: 'disputed', sides: sides() }) },
       machineTags: { known: last, find: async (...query) => last(...query) },
       notes,
       images: { accessOf: () => ({ isOpen: true, reason: 'public' }) },
@@ -38,7 +38,6 @@ function resolverWith(known: readonly TagNote[], { isUnrestricted = false, depen
     images: { dependsOnBuild: () => dependsOnBuild },
     check: async () => ({ state: 'refused', hasCredentials: false }),
     isUnavailable: async () => false,
-    olderImports: async () => [],
     publicBy: () => undefined,
     isUnrestricted: () => isUnrestricted,
     hasOtherMirror: () => false,

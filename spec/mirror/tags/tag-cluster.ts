@@ -40,7 +40,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
   const saved = new Map<number, SavedNotes>()
   const created = new Map<Digest, string>()
   const architectures = new Map<Digest, string>()
-  const state = { registry: down as TagCheck, checks: 0, reads: 0, wallMs: 1e12, carriesGrants: true }
+  const state = { registry: down as TagCheck, checks: 0, reads: 0, wallMs: 1e12 }
 
   async function start(
     index: number,
@@ -51,7 +51,6 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
     const catalog: CatalogService = {
       ...fakeCatalog({ registries: [name.registry] }),
       hasLocal: () => true,
-      carriesGrants: () => state.carriesGrants,
       findTag() {
         const sides = [...Map.groupBy(builds.values(), (digest) => digest)].map(([digest, all]) => ({
           digest,
@@ -118,7 +117,6 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
         state.checks += 1
         return state.registry
       },
-      olderImports: async () => [],
       publicBy: () => undefined,
       hasOtherMirror: () => false,
       metrics: recordingMetrics(),

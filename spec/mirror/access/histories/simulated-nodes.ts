@@ -1,4 +1,3 @@
-import assert from 'node:assert/strict'
 import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
@@ -170,7 +169,6 @@ export async function startNodes(
         machineTags,
         tagRules,
         imageAccess,
-        askHolder: () => assert.fail('every node is current'),
       },
     )
     const control = testControl({
