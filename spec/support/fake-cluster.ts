@@ -1,5 +1,11 @@
 import { hash } from 'node:crypto'
-import type { CatalogService, MembershipService, TagLookup } from '../../lib/base/core/cluster.ts'
+import type {
+  CatalogMark,
+  CatalogService,
+  Grant,
+  MembershipService,
+  TagLookup,
+} from '../../lib/base/core/cluster.ts'
 import type { Digest } from '../../lib/base/core/digest.ts'
 import type { Member, MemberState } from '../../lib/base/core/peer.ts'
 import { type PeerId, peerIdFromPublicKey } from '../../lib/base/core/peer-id.ts'
@@ -56,6 +62,45 @@ export function fakeMembership(members: readonly Member[]): MembershipService & 
     setRegistries: () => undefined,
     leave: async () => undefined,
   }
+}
+
+/** One node's groups of grants and marks. */
+export interface Announcements {
+  readonly peerId: PeerId
+  readonly grants: Map<string, readonly Grant[]>
+  readonly marks: Map<string, readonly CatalogMark[]>
+}
+
+export function announcementsOf(name: string): Announcements {
+  return { peerId: fakeMember(name).record.peerId, grants: new Map(), marks: new Map() }
+}
+
+/** The part of a catalog that carries grants and marks, without any delay. */
+export function fakeAnnouncing(own: Announcements, live: () => readonly Announcements[]) {
+  const peers = () => live().filter((node) => node !== own)
+  const marksOf = ({ marks }: Announcements, { registry, repository, text }: CatalogMark) =>
+    [...marks.values()]
+      .flat()
+      .filter((one) => one.registry === registry && one.repository === repository && one.text === text)
+  return {
+    setGrants: (grants, group) => void own.grants.set(group, grants),
+    setMarks: (marks, group) => void own.marks.set(group, marks),
+    peerGrants: ({ registry, repository, digest }) =>
+      peers()
+        .flatMap(({ grants }) => [...grants.values()].flat())
+        .filter((one) => one.registry === registry && one.repository === repository && one.digest === digest)
+        .map(({ kind }) => kind),
+    markedPeers: (mark) =>
+      peers().flatMap((node) =>
+        marksOf(node, mark).some((one) => one.value === undefined) ? node.peerId : [],
+      ),
+    markValues: (registry, repository) => (text) =>
+      [own, ...peers()].flatMap((node) =>
+        marksOf(node, { registry, repository, text }).flatMap(({ value }) =>
+          value === undefined ? [] : { peerId: node.peerId, value },
+        ),
+      ),
+  } satisfies Partial<CatalogService>
 }
 
 export interface FakeCatalogState {
@@ -116,7 +161,7 @@ export function fakeCatalog(state: FakeCatalogState): CatalogService {
     markedPeers: () => [],
     markValues: () => () => [],
     lacksParts: () => false,
-    carriesGrants: () => false,
+    carriesGrants: () => true,
     hasCompared: () => state.compared !== false,
     hasLocal: (registry, digest) => holdersOf(registry, digest).some((member) => member.self),
     registryOf: (repository) => {

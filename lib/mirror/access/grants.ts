@@ -24,8 +24,6 @@ import {
 } from './verdict.ts'
 
 const maxBorrowed = 4_096
-/** How long a peer's report counts in a cluster whose catalog cannot carry grants. */
-const reportMs = 60_000
 /** A pull that takes longer keeps its grant only if a holder is still live. */
 const maxPullMs = 3_600_000
 
@@ -34,7 +32,7 @@ interface Lease {
   readonly kinds: readonly GrantKind[]
   readonly untilMs: number
   /** The imported tags among those that were pulled. */
-  readonly tags?: readonly string[]
+  readonly tags: readonly string[]
 }
 
 export type GrantFacts = Pick<ImageFacts, 'importProof' | 'wasServed'>
@@ -42,7 +40,7 @@ export type GrantFacts = Pick<ImageFacts, 'importProof' | 'wasServed'>
 export interface GrantsOptions {
   readonly catalog: Pick<
     CatalogService,
-    'registries' | 'peerGrants' | 'setGrants' | 'carriesGrants' | 'setMarks' | 'markedPeers'
+    'registries' | 'peerGrants' | 'setGrants' | 'setMarks' | 'markedPeers'
   >
   readonly evidence: Evidence
   readonly settings: () => AccessSettings
@@ -60,7 +58,6 @@ export class Grants {
   readonly #names = new HeldNames(manifestKeysOf)
   readonly #imports: ImportGrants
   readonly #statements: Statements
-  readonly #reported = createLru<string, Lease>(maxBorrowed)
   /** The grants through which pulls have begun, because the holder may leave before the image is unpacked. */
   readonly #used = createLru<string, Lease>(maxBorrowed)
   /** The verdicts of public images that are still being pulled. */
@@ -147,21 +144,13 @@ export class Grants {
     if (isHeld && (isServed(known) !== isServed(verdict) || mayEndImport)) this.#updateChanged()
   }
 
-  /** Notes a peer's report, which stands in for the catalog while the cluster has nodes of version 0.5.0 or earlier. */
-  reported(image: BlobName, facts: GrantFacts): void {
-    const { catalog } = this.#options
-    const kinds = kindsOf(facts)
-    if (kinds.length === 0 || catalog.carriesGrants()) return
-    this.#reported.set(manifestKey(image), this.#lease([...kinds, ...this.#ofPeers(image)], reportMs))
-  }
-
   /** Call when the mirror has resolved a pull through a grant. */
   pullGranted(image: HeldImage): void {
     const key = manifestKey(image)
     const tags = new Set(this.#leasedTags(image))
     if (!isDigest(image.reference) && this.#isImportedTag(image)) tags.add(image.reference)
-    const lease = this.#lease([...this.#own(image), ...this.#ofPeers(image)], maxPullMs)
-    this.#used.set(key, { ...lease, tags: [...tags] })
+    const kinds = [...new Set([...this.#own(image), ...this.#ofPeers(image)])]
+    this.#used.set(key, { kinds, tags: [...tags], untilMs: this.#options.clock.monotonicMs() + maxPullMs })
     // The pull labels the manifest, after which only the top layer shows that a build has not been pushed.
     const builds = this.#holding(key).filter(({ provenance }) => provenance === 'built')
     for (const build of builds) this.#options.evidence.addImported(build, 'built')
@@ -338,18 +327,11 @@ export class Grants {
   }
 
   #ofPeers(image: BlobName): readonly GrantKind[] {
-    return [
-      ...this.#options.catalog.peerGrants(image),
-      ...this.#valid(this.#reported.peek(manifestKey(image))),
-    ]
+    return this.#options.catalog.peerGrants(image)
   }
 
   #borrowed(image: BlobName): readonly GrantKind[] {
     return [...this.#ofPeers(image), ...this.#valid(this.#used.peek(manifestKey(image)))]
-  }
-
-  #lease(kinds: readonly GrantKind[], forMs: number): Lease {
-    return { kinds: [...new Set(kinds)], untilMs: this.#options.clock.monotonicMs() + forMs }
   }
 
   #valid(lease: Lease | undefined): readonly GrantKind[] {

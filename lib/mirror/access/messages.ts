@@ -1,20 +1,19 @@
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { FieldWriter, readVersioned } from '../../base/core/wire.ts'
-import type { ImportProof } from './rules/image-access.ts'
 import type { AccessVerdict } from './verdict.ts'
 
 /**
- * `outage`: the sender gets no verdict from the registry. This is the default, and thus the purpose of earlier releases. `recheck`: the
- * same, but the recipient queries the registry first. `read` only requests evidence. `withdraw` announces a refusal.
+ * `outage`: the sender gets no verdict from the registry. `recheck`: the same, but the recipient queries the registry first.
+ * `read` only requests evidence. `withdraw` announces a refusal.
  */
 const purposes = ['outage', 'recheck', 'read', 'withdraw'] as const
 
-/** Requests a peer's evidence about an image. Version 0.1 sends and reads only `registry`. */
+/** Requests a peer's evidence about an image. */
 export interface EvidenceQuery {
   readonly registry: string
   readonly repository: string
   readonly digest: Digest | undefined
-  /** The requested tag or digest. Empty from version 0.4.0 and earlier. */
+  /** The requested tag or digest. */
   readonly reference: string
   readonly purpose: (typeof purposes)[number]
 }
@@ -22,34 +21,23 @@ export interface EvidenceQuery {
 /** Carries an age instead of a time, so that clock skew cannot reorder verdicts. */
 export type ReportedVerdict = Omit<AccessVerdict, 'atMs'> & { readonly ageMs: number }
 
-/** A peer's evidence. Version 0.1 sends and reads only `wasReached`. */
+/** A peer's evidence. */
 export interface EvidenceReport {
   readonly wasReached: boolean
-  readonly importProof?: ImportProof | undefined
-  /** The verdict of the manifest. Version 0.4.0 and earlier send that of the repository. */
+  /** The verdict of the manifest. */
   readonly verdict?: ReportedVerdict | undefined
   readonly tagVerdict?: ReportedVerdict | undefined
   /** The image that contains the requested digest. The other fields then describe that image. */
   readonly partOf?: Digest | undefined
   /** The response to `recheck`: the peer or its containerd reaches the registry. */
   readonly isRegistryUp?: boolean
-  /** The response to `recheck`: every host has failed for the peer. Version 0.5.0 and earlier never send it. */
+  /** The response to `recheck`: every host has failed for the peer. */
   readonly isRegistryDown?: boolean
 }
 
 const queryField = { registry: 1, repository: 2, digest: 3, reference: 4, purpose: 5 } as const
-const reportField = {
-  wasReached: 1,
-  isImported: 2,
-  /** Versions 0.3.0 and 0.4.0 send and read this in place of `isVerified`. */
-  isRepositoryVerified: 6,
-  isImportConfirmed: 14,
-  partOf: 15,
-  isRegistryUp: 16,
-  isRegistryDown: 17,
-  /** Qualifies `isImportConfirmed`. */
-  isBuild: 18,
-} as const
+/** The numbers 2, 6, 14 and 18 are reserved. */
+const reportField = { wasReached: 1, partOf: 15, isRegistryUp: 16, isRegistryDown: 17 } as const
 const manifestField = { isPresent: 3, isPublic: 4, age: 5, isVerified: 7, source: 8 }
 const tagField = { isPresent: 9, isPublic: 10, age: 11, isVerified: 12, source: 13 }
 const textFields: readonly number[] = [manifestField.source, tagField.source, reportField.partOf]
@@ -81,10 +69,6 @@ export function decodeQuery(frame: Uint8Array): EvidenceQuery {
 export function encodeReport(report: EvidenceReport): Uint8Array {
   const writer = new FieldWriter()
     .bool(reportField.wasReached, report.wasReached)
-    .bool(reportField.isImported, report.importProof !== undefined)
-    .bool(reportField.isRepositoryVerified, report.verdict?.isVerified)
-    .bool(reportField.isImportConfirmed, report.importProof === 'confirmed' || report.importProof === 'built')
-    .bool(reportField.isBuild, report.importProof === 'built')
     .string(reportField.partOf, report.partOf)
     .bool(reportField.isRegistryUp, report.isRegistryUp)
     .bool(reportField.isRegistryDown, report.isRegistryDown)
@@ -106,7 +90,7 @@ export function decodeReport(frame: Uint8Array): EvidenceReport {
   const numbers = new Map<number, number>()
   readVersioned(frame, (field) => {
     if (textFields.includes(field.number)) texts.set(field.number, field.string(150))
-    else if (field.number <= reportField.isBuild) numbers.set(field.number, field.uint())
+    else if (field.number <= reportField.isRegistryDown) numbers.set(field.number, field.uint())
   })
   const isSet = (field: number) => (numbers.get(field) ?? 0) > 0
   const verdictOf = ({ isPresent, isPublic, isVerified, age, source }: typeof tagField) => {
@@ -114,12 +98,9 @@ export function decodeReport(frame: Uint8Array): EvidenceReport {
     const ageMs = numbers.get(age) ?? 0
     return { isPublic: isSet(isPublic), isVerified: isSet(isVerified), ageMs, source: texts.get(source) }
   }
-  const certain = isSet(reportField.isBuild) ? 'built' : 'confirmed'
-  const proof = isSet(reportField.isImportConfirmed) ? certain : 'presumed'
   const partOf = texts.get(reportField.partOf) ?? ''
   return {
     wasReached: isSet(reportField.wasReached),
-    importProof: isSet(reportField.isImported) ? proof : undefined,
     verdict: verdictOf(manifestField),
     tagVerdict: verdictOf(tagField),
     partOf: isDigest(partOf) ? partOf : undefined,

@@ -32,10 +32,7 @@ const peerEvidenceWaitMs = 2_000
 export interface OpenImagesOptions extends SharedEvidenceOptions {
   readonly client: AccessProbesOptions['client'] &
     Pick<RegistryClient, 'blobAccess' | 'checkOutage' | 'allHostsOf'>
-  readonly catalog: Pick<
-    CatalogService,
-    'findTag' | 'findHolders' | 'hasLocal' | 'localAncestors' | 'tags' | 'carriesGrants'
-  >
+  readonly catalog: Pick<CatalogService, 'findTag' | 'findHolders' | 'hasLocal' | 'localAncestors' | 'tags'>
   readonly log: Logger
 }
 
@@ -236,19 +233,17 @@ export class OpenImages {
     // The hosts may have changed since a registry counted as air-gapped.
     if (known.isOpen && known.reason !== 'air-gapped') return known
     await this.#readHosts(name.registry)
-    if (!this.#options.catalog.carriesGrants() || known.reason === 'air-gapped')
-      await upTo(importWaitMs, this.#learn(this.#held(name), 'holders'))
+    if (known.reason === 'air-gapped') await upTo(importWaitMs, this.#learn(this.#held(name), 'holders'))
     return this.accessOfName(name)
   }
 
   /** Evidence arrives and tags move during the waits, so every test reads the current state. */
   async #decideByProbe(name: ManifestName): Promise<PullDecision> {
-    const { outageAudience, sharesImports } = this.#options.settings()
+    const { outageAudience } = this.#options.settings()
     const startedMs = performance.now()
     const endMs = startedMs + decisionMs
     const unknown = this.#imagesOf(name).filter((image) => !this.accessOf(image).isOpen)
     const learning = this.#learn(unknown, 'holders')
-    const importReports = upTo(importWaitMs, learning)
     await upTo(holdersHeadStartMs, learning)
     if (this.accessOfName(name).reason === 'public-import') return this.accessOfName(name)
 
@@ -265,8 +260,6 @@ export class OpenImages {
     const { result, cause, problem } = await probing
     if (result !== 'unknown') {
       const state = result === 'given' ? 'serves' : result === 'no-upstream' ? undefined : 'withholds'
-      const mayBeImport = sharesImports && !this.#options.catalog.carriesGrants()
-      if (mayBeImport && !this.accessOfName(name, state).isOpen) await importReports
       return this.accessOfName(name, state)
     }
     await peerEvidence

@@ -110,26 +110,22 @@ export class SharedEvidence {
       if (mayBeOwn) return { isPublic: false, isVerified: false, ageMs }
       return { ...known, ageMs, source: isProvisional(known) ? undefined : known.source }
     }
-    const isTag = reference !== '' && !isDigest(reference)
+    const isTag = !isDigest(reference)
     const root = isTag ? digest : (this.imageOf(byDigest(query, digest)).reference as Digest)
     return {
       wasReached,
-      importProof: grants.own(byDigest(query, root)).importProof,
       verdict: reported(byDigest(query, root)),
       tagVerdict: isTag ? reported(query) : undefined,
-      // Version 0.4.0 and earlier accept only 64 bytes.
-      partOf: root === digest || reference === '' ? undefined : root,
+      partOf: root === digest ? undefined : root,
     }
   }
 
   #adopt(image: HeldImage, report: EvidenceReport, askedMs: number): void {
-    const { evidence, grants } = this.#options
-    const { wasReached, importProof, partOf } = report
+    const { evidence } = this.#options
+    const { wasReached, partOf } = report
     const digest = partOf ?? image.digest
     if (partOf !== undefined) this.#imageOfPart.set(keyOf(image), partOf)
     if (wasReached) evidence.addReached(image.registry)
-    const wasServed = report.verdict?.isPublic === true && report.verdict.isVerified
-    grants.reported(byDigest(image, digest), { importProof, wasServed })
     // Ages count from before the request, so that passing a verdict around never makes it newer.
     const merge = (name: ManifestName, { ageMs, ...reported }: ReportedVerdict) =>
       this.#merge(name, { ...reported, atMs: askedMs - ageMs })

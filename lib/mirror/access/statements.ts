@@ -12,10 +12,10 @@ const importMark = (image: HeldImage, tag: string): CatalogMark => ({
   repository,
   text: `imported ${image.repository}:${tag}@${image.digest}`,
 })
-/** Shows that an importer lists its tags at all, which version 0.7.0 and earlier do not. */
+/** Shows that a node has imported the manifest under any name. */
 const anyTag = '*'
 
-/** The facts that nodes announce besides their grants. They travel as marks, which earlier releases replicate and ignore. */
+/** The facts that nodes announce besides their grants. They travel as marks. */
 export class Statements {
   readonly #catalog: Pick<CatalogService, 'setMarks' | 'markedPeers'>
 

@@ -15,7 +15,14 @@ import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../../l
 import { OpenImages } from '../../../lib/mirror/access/open-images.ts'
 import { checkPull } from '../../../lib/mirror/access/pull-checks.ts'
 import { resolvedAccess } from '../../support/access-settings.ts'
-import { fakeCatalog, fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
+import {
+  type Announcements,
+  announcementsOf,
+  fakeAnnouncing,
+  fakeCatalog,
+  fakeDigest,
+  recordingLog,
+} from '../../support/fake-cluster.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { ObservedClient, settled } from './observed-client.ts'
 
@@ -44,7 +51,7 @@ interface NodeOptions {
 
 /**
  * Nodes with a real client and real evidence, a scripted registry and a manual clock. The first node leads every image, and
- * grants travel in reports, as they do beside nodes of an earlier release.
+ * the nodes in `state.nodes` see each other's grants and marks.
  */
 export async function startWorld(script: Script, exceptions: Partial<PublicConfig> = {}) {
   const cleanup = new AsyncDisposableStack()
@@ -52,10 +59,10 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
     script,
     ms: 0,
     hostCount: 1 as number | undefined,
-    private: 'auto' as NonNullable<NodeConfig['private']> | 'credentials',
+    private: 'credentials' as NonNullable<NodeConfig['private']> | 'credentials',
     requests: [] as string[],
     delay: Promise.resolve(),
-    nodes: [] as { images: OpenImages; held: HeldImages }[],
+    nodes: [] as { images: OpenImages; held: HeldImages; announced: Announcements }[],
   }
   const server = createServer(async ({ url = '', socket }, response) => {
     const [, host, repository, reference = ''] = /^\/(\w+)\/v2\/(?:(.+)\/\w+\/(.+))?$/.exec(url) ?? []
@@ -88,7 +95,9 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
     await evidence.load()
     cleanup.defer(() => evidence.settled())
     const clock = { monotonicMs: () => state.ms, wallMs: () => state.ms + skewMs }
-    const catalog = catalogOf(holds)
+    const announced = announcementsOf(dir)
+    const live = () => state.nodes.map((node) => node.announced)
+    const catalog = { ...catalogOf(holds), ...fakeAnnouncing(announced, live) }
     const hostOf = (_: unknown, index: number) => ({ url: `${origin}/${isCutOff ? 'cut' : index}/v2` })
     const hosts = async () =>
       state.hostCount === undefined ? undefined : Array.from({ length: state.hostCount }, hostOf)
@@ -137,7 +146,7 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
       })),
       blobs: [],
     })
-    state.nodes.push({ images, held })
+    state.nodes.push({ images, held, announced })
     return {
       images,
       held,

@@ -4,11 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { digestOf, nameOf, type Script, startWorld } from './access-world.ts'
 
-async function startCredentials(script: Script) {
-  const world = await startWorld(script, { imports: true })
-  world.state.private = 'credentials'
-  return world
-}
+const startCredentials = (script: Script) => startWorld(script, { imports: true })
 
 const imageOf = (tag: string) => ({ ...nameOf(tag), digest: digestOf(tag) })
 

@@ -4,11 +4,7 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { digestOf, layerOf, nameOf, type Script, startWorld, storeImage } from './access-world.ts'
 
-async function startCredentials(script: Script, imports = true) {
-  const world = await startWorld(script, { imports })
-  world.state.private = 'credentials'
-  return world
-}
+const startCredentials = (script: Script, imports = true) => startWorld(script, { imports })
 
 describe('private: credentials', () => {
   it('sends no request to resolve a pull, and none for an image with a grant', async () => {

@@ -9,12 +9,6 @@ import { digestOf, nameOf, startWorld, storeImage } from './access-world.ts'
 
 const image = { ...nameOf('1'), digest: digestOf('1') }
 
-async function startCredentials(...options: Parameters<typeof startWorld>) {
-  const world = await startWorld(...options)
-  world.state.private = 'credentials'
-  return world
-}
-
 for (const [reply, isOutage] of [
   ['reset', true],
   [200, false],
@@ -22,12 +16,12 @@ for (const [reply, isOutage] of [
   [429, false],
 ] as const)
   it(`a registry's ${reply} ${isOutage ? 'confirms an' : 'confirms no'} outage`, async () => {
-    await using world = await startCredentials(reply)
+    await using world = await startWorld(reply)
     assert.equal(await (await world.start()).images.confirmOutage(image), isOutage)
   })
 
 it('a node that alone is cut off confirms no outage', async () => {
-  await using world = await startCredentials(401)
+  await using world = await startWorld(401)
   await world.start()
   assert.equal(await (await world.start({ isCutOff: true })).images.confirmOutage(image), false)
 })
@@ -55,7 +49,7 @@ for (const mode of ['auto', 'credentials'] as const)
   })
 
 it('an air gap ends with a new endpoint, with unreadable hosts, and with any refusal', async () => {
-  await using world = await startCredentials(401)
+  await using world = await startWorld(401)
   const { images, isOpen } = await world.start({ holds: ['app:1'] })
   for (const hostCount of [0, 1, 0, undefined, 0]) {
     world.state.hostCount = hostCount
@@ -79,7 +73,7 @@ for (const [title, fields, isOpen] of [
   ['a pulled image that a rule keeps', { kept: keptCopy({ reason: 'rule' }) }, false],
 ] as const)
   it(`${title} has ${isOpen ? 'a' : 'no'} grant`, async () => {
-    await using world = await startCredentials(401, { imports: true })
+    await using world = await startWorld(401, { imports: true })
     const { held, isKnownOpen } = await world.start()
     const blobs = [{ digest: image.digest, sizeBytes: 1, sources: [], children: [] }]
     held.storeChanged({
@@ -91,7 +85,7 @@ for (const [title, fields, isOpen] of [
   })
 
 it('neither a later tag of an imported manifest nor a renamed private image inherits the import', async () => {
-  await using world = await startCredentials(401, { imports: true })
+  await using world = await startWorld(401, { imports: true })
   const { add, remove, isKnownOpen } = await world.start()
   add('app:1', { imported: true })
   add('app:alias')
@@ -101,7 +95,7 @@ it('neither a later tag of an imported manifest nor a renamed private image inhe
 })
 
 it('the anonymous response to an abandoned pull grants nothing an hour later', async () => {
-  await using world = await startCredentials(200)
+  await using world = await startWorld(200)
   const { add, checkPull, isKnownOpen } = await world.start()
   for (const tag of ['1', '2']) await checkPull(tag).isPrivate()
   await world.settled()
@@ -117,7 +111,7 @@ for (const [held, reply, isPrivate] of [
   ['other:2', 401, false],
 ] as const)
   it(`an earlier ${reply} for ${held} ${isPrivate ? 'shows' : 'does not show'} that a pull of app:1 had credentials`, async () => {
-    await using world = await startCredentials(reply)
+    await using world = await startWorld(reply)
     const { checkPull } = await world.start({ holds: [held] })
     await world.run(1_000)
     world.later('reset')

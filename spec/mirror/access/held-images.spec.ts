@@ -5,13 +5,13 @@ import { digestOf, startWorld, storeImage } from './access-world.ts'
 
 describe('background classification of held images', () => {
   it('classifies one manifest per step, newest first, including images without a tag', async () => {
-    await using world = await startWorld((image) => (image === 'app:2' ? 401 : 200))
-    const holds = ['app:1', `app@${digestOf('1')}`, 'app:2', `pinned@${digestOf('x')}`]
+    await using world = await startWorld((image) => (image === 'other:2' ? 401 : 200))
+    const holds = ['app:1', `app@${digestOf('1')}`, 'other:2', `pinned@${digestOf('x')}`]
     const { isPublic } = await world.start({ holds })
     await world.run(stepIntervalMs)
     assert.equal(world.state.requests.length, 1)
     await world.run(600_000)
-    assert.deepEqual(world.state.requests, [`pinned:${digestOf('x')}`, 'app:2', 'app:1'])
+    assert.deepEqual(world.state.requests, [`pinned:${digestOf('x')}`, 'other:2', 'app:1'])
     assert.deepEqual(holds.map(isPublic), [true, true, false, true])
   })
 
@@ -92,6 +92,7 @@ describe('background classification of held images', () => {
 
   it('notices within a day that an image has become private', async () => {
     await using world = await startWorld(200)
+    world.state.private = 'auto'
     const { isPublic } = await world.start({ holds: ['app:1'] })
     await world.run(stepIntervalMs)
     Object.assign(world.state, { script: 401, ms: 86_400_000 })

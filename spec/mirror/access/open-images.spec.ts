@@ -2,7 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
 import { fc } from '../../support/fast-check.ts'
-import { digestOf, layerOf, nameOf, type Reply, startWorld } from './access-world.ts'
+import { digestOf, layerOf, nameOf, type Reply, startWorld as start } from './access-world.ts'
+
+async function startWorld(...options: Parameters<typeof start>) {
+  const world = await start(...options)
+  world.state.private = 'auto'
+  return world
+}
 
 /** Replies to tag `2` and its manifest, and serves everything else. */
 const second = (reply: Reply) => (image: string) =>

@@ -11,14 +11,15 @@ describe('the public settings', () => {
     assert.deepEqual([await other.isOpen('2'), await other.isOpen('1')], [false, true])
     other.add('app:1')
     assert.equal(await (await world.restartAlone(other, ['app:1'])).isOpen(), true)
-    assert.deepEqual(world.state.requests, ['app:2'])
+    await world.run(60_000)
+    assert.deepEqual(world.state.requests, [])
   })
 
   it('repositories: opens matching names without a request', async () => {
     await using world = await startWorld(404, { repositories: ['a.io/app'] })
     const { images, isOpen } = await world.start()
     assert.deepEqual([await isOpen(), await images.isOpen(nameOf('1', 'apple'))], [true, false])
-    assert.deepEqual(world.state.requests, ['apple:1'])
+    assert.deepEqual(world.state.requests, [])
   })
 
   for (const setting of ['auto', ['a.io']] as const)
