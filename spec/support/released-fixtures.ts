@@ -21,7 +21,7 @@ export interface Format<T = never> {
 
 const releasedDir = join(projectDir, 'fixtures', 'released')
 
-/** The releases that have this fixture file. A later release records only the formats that it introduced. */
+/** The releases that have this fixture file. */
 export function releasesWith(file: string): string[] {
   const found = readdirSync(releasedDir).filter((release) =>
     existsSync(join(releasedDir, release, `${file}.json`)),

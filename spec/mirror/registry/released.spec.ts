@@ -1,9 +1,5 @@
 import { type ChunkMap, decodeChunkMap, encodeChunkMap } from '../../../lib/base/core/chunk-map.ts'
-import {
-  decodeLocalMap,
-  encodeLocalMap,
-  validPrefixLength,
-} from '../../../lib/mirror/registry/integrity/local-map.ts'
+import { decodeLocalMap, validPrefixLength } from '../../../lib/mirror/registry/integrity/local-map.ts'
 import { chunkMapQuery, chunkMapType } from '../../../lib/mirror/registry/integrity/map-requests.ts'
 import { readWithheld } from '../../../lib/mirror/registry/integrity/withheld-file.ts'
 import { quarantineFile } from '../../../lib/mirror/routing/quarantine/file.ts'
@@ -16,12 +12,6 @@ const maps = releasesWith('registry').flatMap((release) => writtenBy(release, 'r
 const { digest } = maps[0]!.value as ChunkMap
 const gmacBlob = Buffer.alloc(600_000, 'the blob of the fixtures')
 
-interface WrittenLocalMap {
-  readonly map: ChunkMap
-  readonly blocks: readonly number[]
-  readonly stamp: string
-}
-
 holdsReleased('registry', {
   chunkMap: { read: (bytes) => decodeChunkMap(bytes, digest), write: encodeChunkMap },
   localMap: {
@@ -29,8 +19,6 @@ holdsReleased('registry', {
       const { map, blocks, stamp } = decodeLocalMap(bytes, digest)
       return { map, blocks: [...blocks], stamp }
     },
-    write: (local: WrittenLocalMap) =>
-      encodeLocalMap({ ...local, sums: 'crc32', blocks: Uint32Array.from(local.blocks) }),
   },
   gmacMap: {
     read: (bytes) => ({

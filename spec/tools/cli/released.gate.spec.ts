@@ -44,6 +44,22 @@ function find(program: Command, path: string): Command {
     }, program)
 }
 
+interface RecordedConfig {
+  readonly file: object
+  readonly shown: Readonly<Record<string, object>>
+}
+
+/** Omits the removed keys and the changed defaults that the changelog names. */
+function withoutAnnouncedChanges({ file, shown }: RecordedConfig): object {
+  const without = (section: object | undefined, ...keys: string[]) =>
+    Object.fromEntries(Object.entries(section ?? {}).filter(([key]) => !keys.includes(key)))
+  return {
+    ...without(shown, ...['private', 'resolveTags'].filter((key) => !(key in file))),
+    transfer: without(shown.transfer, 'mode', 'relay'),
+    public: 'private' in file ? shown.public : without(shown.public, 'imports'),
+  }
+}
+
 for (const release of releasesWith('commands')) {
   describe(`compatibility with ${release}`, () => {
     const program = createProgram({ write: () => {}, note: () => {}, setExitCode: () => {} })
@@ -75,13 +91,13 @@ for (const release of releasesWith('commands')) {
     })
 
     it('keeps every key and value of config show', () => {
-      const files = readReleased<{ file: { node: object }; shown: object }[]>(release, 'config')
+      const files = readReleased<RecordedConfig[]>(release, 'config')
       for (const { file, shown } of files) {
         const { document } = parseConfigFile(JSON.stringify(file), '/etc/starling/config.yaml', {
           hostname: 'worker-0',
           folder: '/etc/starling',
         })
-        assert.partialDeepStrictEqual(shownDocument(document), shown)
+        assert.partialDeepStrictEqual(shownDocument(document), withoutAnnouncedChanges({ file, shown }))
       }
     })
   })
