@@ -10,8 +10,8 @@ import { skipWithout } from './requirements.ts'
 import type { TempFolder } from './temp-folder.ts'
 import { testCache } from './test-cache.ts'
 
-/** The first release. Later versions must understand its files and messages as long as clusters upgrade from it. */
-const firstRelease = 'da9c491'
+/** Version 0.14.0: the only release that must share a cluster with this version, and the target of a rollback. */
+export const lastRelease = 'b616958a'
 /** Version 0.3.0, from which the test of the systemd installation upgrades. */
 export const previousRelease = '38b9156e'
 /** Version 0.4.0, the last one with evidence per repository. */
@@ -21,7 +21,7 @@ export const release040 = '848043de'
 const builtDirOf = (commit: string) => join(projectDir, 'node_modules', '.cache', `starling-${commit}`)
 
 /** For the `skip` option of tests that start released nodes: `false`, or why there are none. */
-export function skipWithoutReleased(commit = firstRelease): string | false {
+export function skipWithoutReleased(commit = lastRelease): string | false {
   if (existsSync(builtDirOf(commit))) return false
   const missing = skipWithout('git', 'tar')
   if (missing !== false) return missing
@@ -30,7 +30,7 @@ export function skipWithoutReleased(commit = firstRelease): string | false {
 }
 
 /** The `starling` of a released commit, built from the history once for this user. Returns the path of the program. */
-export async function releasedBin(commit = firstRelease): Promise<string> {
+export async function releasedBin(commit = lastRelease): Promise<string> {
   const builtDir = builtDirOf(commit)
   // `npm ci` empties node_modules, so the user's cache keeps the original. A copy finds the clone's type declarations.
   const cachedDir = testCache(`starling-${commit}`)
@@ -70,7 +70,7 @@ async function copyAtomically(source: string, target: string): Promise<void> {
 }
 
 /** Extracts the released sources, with their dependencies, into a directory that is removed on disposal. */
-export async function releasedSource(commit = firstRelease): Promise<TempFolder> {
+export async function releasedSource(commit = lastRelease): Promise<TempFolder> {
   const path = join(projectDir, '.tmp', `released-${commit}-${process.pid}`)
   const remove = () => rmSync(path, { recursive: true, force: true })
   const forget = onEarlyExit(remove)
