@@ -118,40 +118,24 @@ describe('the kubectl plugin', () => {
   })
 
   it('does not call the cluster healthy while a pod is not ready', async (test) => {
-    const { plugin, setPods } = await withPod(
-      test,
-      'case $* in *--help) echo --cluster --pods-not-ready ;; *) echo "$@" ;; esac',
-    )
+    const { plugin, setPods } = await withPod(test, 'echo "$@"')
     assert.partialDeepStrictEqual(await plugin('status', '--cluster'), {
       code: 0,
-      stdout: 'status --cluster\n',
+      stdout: 'status --cluster --revision=0123abcd\n',
     })
     await setPods(['a'], ['b'])
     assert.partialDeepStrictEqual(await plugin('status', '-o', 'json'), {
       code: 1,
-      stdout: 'status --cluster --pods-not-ready -o json\n',
+      stdout: 'status --cluster --pods-not-ready --revision=0123abcd -o json\n',
     })
   })
 
   it("waits for the revision of the chart's values", async (test) => {
-    const { plugin } = await withPod(
-      test,
-      'case $* in *--help) echo --cluster --revision ;; *) echo "$@" ;; esac',
-    )
+    const { plugin } = await withPod(test, 'echo "$@"')
     assert.equal(
       (await plugin('status', '--wait')).stdout,
       'status --cluster --wait=5m --revision=0123abcd\n',
     )
-  })
-
-  it('shows the status of a version without --cluster, and sends it no archive', async (test) => {
-    const { plugin, received } = await withPod(test, 'case $* in *--help) echo Usage ;; *) echo "$@" ;; esac')
-    assert.partialDeepStrictEqual(await plugin('status', '--cluster', '--wait'), {
-      code: 0,
-      stdout: 'status\n',
-    })
-    assert.equal((await plugin('import', '-')).code, 1)
-    assert.ok(!(await received()).includes('--step=receive'))
   })
 
   it('ends with the exit code of a failed step, although kubectl exec hangs', async (test) => {
@@ -166,7 +150,6 @@ describe('the kubectl plugin', () => {
     const { plugin, setPods } = await withPod(
       test,
       `case $pod:$* in
-        *--help) echo starling plugin ;;
         b:*=survey*) printf '%s\\n' 'holding {}' 'selected {}' 'patch {}' 'a holding {}' ;;
         *=report*) cat ;;
       esac; echo exit 0`,

@@ -65,8 +65,7 @@ it("keeps the pod's command running until the archive has arrived", async (test)
   // Like the stream of kubectl exec, this loses the data that is in transit when the command exits.
   const { plugin, dir, file } = await withPod(
     test,
-    `case $* in *--help*) echo '  --attached <bytes>'; exit ;; esac
-    head -c -512 $archive
+    `head -c -512 $archive
     { sleep 1; tail -c 512 $archive; } &
     case $* in *--attached=6*) cat >$archive.input ;; esac
     kill $! || true`,
@@ -76,11 +75,6 @@ it("keeps the pod's command running until the archive has arrived", async (test)
   assert.equal(code, 0, stderr)
   assert.equal(await readFile(file, 'utf8'), archive)
   assert.equal(await readFile(join(dir, '..', 'archive.input'), 'utf8'), 'app:1\n\n')
-})
-
-it('passes no newer option to a pod of 0.9.0', async (test) => {
-  const { plugin, file } = await withPod(test, 'case $* in *--attached*) exit 2 ;; esac; cat $archive')
-  assert.equal((await plugin('export', '--output', file)).code, 0)
 })
 
 it('saves no support bundle that has lost its end', async (test) => {

@@ -30,7 +30,9 @@ const defaults = {
   denied: 'none',
   health: '{"nodes": []}',
   imports: '{"imports": []}',
-  config: '',
+  config: '{}',
+  /** The program that evaluates templates for local files. The default finds no fields. */
+  templates: 'true',
 }
 
 const kubectl = `#!/bin/sh
@@ -38,6 +40,7 @@ const kubectl = `#!/bin/sh
   while [ "\${1#-}" != "$1" ]; do shift; done
   [ "$1" != "$(cat denied)" ] || { echo "Forbidden: cannot $1 resource" >&2; exit 1; }
   case $* in
+    annotate*) exec "$(cat templates)" "$@" ;;
     *'"nodeName":null'*) echo resume >>changes; : >placement ;;
     patch*) echo pause >>changes; echo "$*" >placement ;;
     create*manifest*) echo create >>changes; touch task ;;

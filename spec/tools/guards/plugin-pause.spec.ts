@@ -66,19 +66,4 @@ describe("the plugin's script", () => {
       if (warning === undefined) assert.doesNotMatch(outcome.stderr, /warning/)
       else assert.match(outcome.stderr, warning)
     })
-
-  it('names what a pause would break', async (t) => {
-    const problems = [
-      { code: 'DISK_LOW', message: 'unrelated' },
-      { message: '"down.test" fails', pods: [{ code: 'OTHER' }], code: 'REGISTRY_UNREACHABLE' },
-    ]
-    const { run } = await startPauseCluster(t, {
-      health: JSON.stringify({ nodes: [{ problems }, { problems }] }, undefined, 2),
-      imports: JSON.stringify({ imports: [{ name: 'app:1' }, { name: 'app:2' }] }, undefined, 2),
-      config:
-        'blockedRegistries:\n- blocked.test\nbootstrap:\n- unrelated\nretainLayers: true\ntransfer:\n  lazyPulls: true\n',
-    })
-    const { stderr } = await run('pause --dry-run')
-    assert.match(stderr, /^.*: "down\.test" fails\n.* app:1, app:2\n.*: blocked\.test\n.*\n.*\n$/)
-  })
 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { pausedNodeName } from '../../../lib/tools/cluster-installer/plan/paused.ts'
 import { pluginFile } from '../../support/fake-kubectl.ts'
-import { skipWithout } from '../../support/requirements.ts'
+import { findProgram, skipWithout } from '../../support/requirements.ts'
 import { openTerminal } from '../cli/on-terminal.ts'
 import { startPauseCluster } from './pause-cluster.ts'
 import { nothing, removal, startCluster } from './plugin-cluster.ts'
@@ -45,3 +45,37 @@ for (const [command, placement] of [
       await terminal.ended
       assert.equal((await changes())[0], isChanged ? command : undefined)
     })
+
+const kubectl = findProgram('kubectl') ?? ''
+
+for (const indentation of [0, 2, 4])
+  it(`pause names what it would break, from JSON with an indentation of ${indentation}`, {
+    skip: skipWithout('kubectl'),
+  }, async (t) => {
+    const problems = [
+      { code: 'DISK_LOW', message: 'unrelated' },
+      { message: '"down.test" fails', pods: [{ code: 'OTHER' }], code: 'REGISTRY_UNREACHABLE' },
+    ]
+    const { run } = await startPauseCluster(t, {
+      templates: kubectl,
+      health: JSON.stringify({ nodes: [{ problems }, {}, { problems }] }, undefined, indentation),
+      imports: JSON.stringify({ imports: [{ name: 'app:1' }, { name: 'app:2' }] }, undefined, indentation),
+      config:
+        'blockedRegistries:\n- blocked.test\nbootstrap:\n- unrelated\nretainLayers: true\ntransfer:\n  lazyPulls: true\n',
+    })
+    const { stderr } = await run('pause --dry-run')
+    assert.match(stderr, /^.*: "down\.test" fails\n.* app:1, app:2\n.*: blocked\.test\n.*\n.*\n$/)
+  })
+
+it('pause warns that a missing or incomplete report shows nothing', {
+  skip: skipWithout('kubectl'),
+}, async (t) => {
+  const { run } = await startPauseCluster(t, {
+    templates: kubectl,
+    health: '{"nodes": [{"problems": [',
+    imports: '',
+    config: 'disable-default-endpoint: true\n',
+  })
+  const { stderr } = await run('pause --dry-run')
+  assert.match(stderr, /^.*no pod reports .*\n.*no pod lists .*\n.*: every mirrored registry\n$/)
+})

@@ -19,7 +19,7 @@ for (const [options, code, expected] of [
     assert.deepEqual([(await plugin('remove', 'app', ...options)).code, await changes()], [code, expected])
   })
 
-for (const input of ['app', '--filename=app.yaml'])
+for (const input of ['app', '--filename=/dev/null'])
   it(`spread ${input} passes --dry-run to the pod`, async (t) => {
     const { plugin, received } = await startCluster(t)
     await plugin('spread', input, '--dry-run')
