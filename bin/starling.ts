@@ -1,7 +1,6 @@
 #!/usr/bin/env -S MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 node --max-semi-space-size=2
-const major = Number(process.versions.node.split('.', 1)[0])
-if (major < 24) {
-  process.stderr.write(`starling: Node.js 24 or later is required, but this is ${process.versions.node}\n`)
+if (process.versions.node.localeCompare('24.5', 'en', { numeric: true }) < 0) {
+  process.stderr.write(`starling: Node.js 24.5 or later is required, but this is ${process.versions.node}\n`)
   process.exit(1)
 }
 for (const stream of [process.stdout, process.stderr]) {

@@ -5,7 +5,7 @@
  */
 import './require-bundler.ts'
 import { execFile } from 'node:child_process'
-import { globSync, realpathSync } from 'node:fs'
+import { globSync } from 'node:fs'
 import { chmod, copyFile, cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { basename, dirname, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
@@ -122,10 +122,10 @@ function entryOf({ output }: RolldownOutput): string {
     file.fileName === `${apiFile}.js` && 'exports' in file ? file.exports : [],
   )
   const { engines } = readPackageFile()
-  const major = engines.node.replace(/\D/g, '')
+  const oldest = engines.node.replace('>=', '')
   return `import { createRequire } from 'node:module'
 const { node } = process.versions
-if (Number.parseInt(node, 10) < ${major}) throw new Error(\`starling needs Node.js ${major} or later, and this is \${node}\`)
+if (node.localeCompare('${oldest}', 'en', { numeric: true }) < 0) throw new Error(\`starling needs Node.js ${oldest} or later, and this is \${node}\`)
 export const { ${names.join(', ')} } = createRequire(import.meta.url)('./${basename(apiFile)}.js')
 `
 }
@@ -155,8 +155,7 @@ async function declare(target: string): Promise<void> {
   await rm(all, { recursive: true })
 }
 
-// The installer runs this script, also on Node.js 24.0 and 24.1, which lack `import.meta.main`.
-if (import.meta.main ?? realpathSync(process.argv[1] ?? '.') === import.meta.filename) {
+if (import.meta.main) {
   const target = resolve(process.argv[2] ?? join(projectDir, 'dist'))
   await buildPackage(target, process.argv[3] === '--no-declarations')
   process.stdout.write(`Built ${target}\n`)

@@ -6,9 +6,9 @@ if (process.platform !== 'linux') {
     `Starling requires Linux, but this system is ${process.platform}; use a Linux virtual machine or container\n`,
   )
   process.exitCode = 1
-} else if (Number.parseInt(process.versions.node, 10) < 24) {
+} else if (process.versions.node.localeCompare('24.5', 'en', { numeric: true }) < 0) {
   process.stderr.write(
-    `Starling requires Node.js 24 or later, but this is ${process.versions.node}; run npm ci, which installs it on x64 and arm64\n`,
+    `Starling requires Node.js 24.5 or later, but this is ${process.versions.node}; run npm ci, which installs it on x64 and arm64\n`,
   )
   process.exitCode = 1
 }

@@ -9,7 +9,7 @@ import { describeError } from '../base/core/errors.ts'
 import type { RegistryControl } from '../base/core/lookup.ts'
 import { type Endpoint, isReachable } from '../base/core/peer.ts'
 import { type Problem, problem } from '../base/core/problems.ts'
-import { SerialQueue } from '../base/system/serial-queue.ts'
+import { TaskQueue } from '../base/system/task-queue.ts'
 import { FlightMemory } from '../mirror/flights/options.ts'
 import { mapsPathOf } from '../mirror/registry/integrity/service.ts'
 import { createRegistryService, type RegistryService } from '../mirror/registry/threads/registry-service.ts'
@@ -58,7 +58,7 @@ export class Mirror {
   #problem: Problem | undefined
   #isStopping = false
   #limit: number | undefined
-  readonly #turns = new SerialQueue()
+  readonly #turns = new TaskQueue()
 
   constructor(options: MirrorOptions) {
     this.#options = options

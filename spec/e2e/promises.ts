@@ -1,8 +1,9 @@
 // The README's promises about a running installation. Each check uses its own images, so it can run alone or after a failed one.
 
 import assert from 'node:assert/strict'
+import { mkdtempDisposable } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createTempDir } from '../../lib/base/system/temp-dir.ts'
 import { sourcePolicy } from '../../lib/mirror/routing/ranking/policy.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { linkBytesPerSecond } from './pod/registry.ts'
@@ -137,7 +138,7 @@ export const promises = {
       const { cluster, otherPods, privateRegistry } = scene
       const [holder, other] = scene.nodes
       const build = await newBuild(scene, `${privateRegistry.host}/team/imported:dev`)
-      await using dir = await createTempDir('starling-e2e-')
+      await using dir = await mkdtempDisposable(join(tmpdir(), 'starling-e2e-'))
       const archive = join(dir.path, 'image.tar')
       await writeOciArchive(archive, [{ name: build.reference, image: build.image }])
       await cluster.plugin('import', archive, '--copies=1', `--node=${holder}`)

@@ -101,14 +101,14 @@ describe('the packed package', () => {
     const version = () => runToEnd(command, ['version'], { env: { PATH: machine } })
     assert.match((await version()).stdout, /^starling \d/)
     await rm(join(installed, node))
-    assert.match((await version()).stderr, /^starling: Node\.js 24 or later is required/)
+    assert.match((await version()).stderr, /^starling: Node\.js 24\.5 or later is required/)
   })
 
   it('rejects an old Node.js, and has the same exports for import and require', async () => {
     const run = (...args: string[]) => runToEnd(process.execPath, args, { cwd: installed })
     const old = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '20.1.0' })"
     const refused = await run('--import', old, '--eval', "import 'starling'")
-    assert.match(refused.stderr, /^Error: starling needs Node\.js 24 or later, and this is 20\.1\.0$/m)
+    assert.match(refused.stderr, /^Error: starling needs Node\.js 24\.5 or later, and this is 20\.1\.0$/m)
     const same = "import * as api from 'starling'; import { createRequire } from 'node:module'"
     const names =
       "console.log(Object.keys(createRequire(process.cwd() + '/')('starling')).join() === Object.keys(api).join())"

@@ -53,8 +53,8 @@ async function assertPulls(commands: readonly (readonly [string, ...string[]])[]
   }
 }
 
-it('nodes on the first and a recent Node.js 24 pull from each other', { skip }, async () => {
-  await assertPulls([[await fetchNode(process.arch, '24.0.0')], [await fetchNode(process.arch, '24.24.0')]])
+it('nodes on the oldest supported and a recent Node.js 24 pull from each other', { skip }, async () => {
+  await assertPulls([[await fetchNode(process.arch, '24.5.0')], [await fetchNode(process.arch, '24.24.0')]])
 })
 
 const skipEmulation = skipWithout(

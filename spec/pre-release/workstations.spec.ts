@@ -76,6 +76,6 @@ describe("the README's installation commands in a fresh clone", { skip }, () => 
     })
 
     it('name the fix on Node.js 20', () => assertRefuses('20.19.0'))
-    it('work on the first Node.js 24', () => assertPlans('24.0.0'))
+    it('work on the oldest supported Node.js 24', () => assertPlans('24.5.0'))
   })
 })

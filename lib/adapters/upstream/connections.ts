@@ -13,7 +13,7 @@ import { readAtMost } from '../../base/core/bounded.ts'
 import { connectionProblem, systemErrorCode } from '../../base/core/errors.ts'
 import { withProxyHint } from '../../base/core/proxy-hint.ts'
 import { Agent as HttpAgent, request as plainRequest } from '../../base/system/http.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import { version } from '../../base/system/version.ts'
 import { TimeoutError } from '../../base/system/within.ts'
 import { proxyFor } from './proxy-for.ts'
@@ -88,7 +88,7 @@ export class UpstreamConnections {
   /** By protocol and proxy. An agent keeps its connections apart by host and TLS settings. */
   readonly #agents = new Map<string, Promise<Agent>>()
   readonly #closed = new AbortController()
-  readonly #lookups = new SerialQueue()
+  readonly #lookups = new TaskQueue()
 
   /** @throws RequestFailure */
   async send(url: URL, request: HttpRequest): Promise<HttpResponse> {

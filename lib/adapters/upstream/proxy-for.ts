@@ -19,16 +19,6 @@ export function proxyFor({ protocol, hostname, port }: URL, env: Environment): U
   return isDirect ? undefined : proxy
 }
 
-/** Reports an HTTP proxy that this Node.js version cannot use: its agents accept `proxyEnv` from 24.5. */
-export function ignoredProxyProblem(env: Environment, nodeVersion: string): string | undefined {
-  if (!/^24\.[0-4]\./.test(nodeVersion)) return undefined
-  const ignored = ['HTTPS_PROXY', 'HTTP_PROXY'].filter((name) =>
-    parseProxy(settingOf(env, name))?.protocol.startsWith('http'),
-  )
-  if (ignored.length === 0) return undefined
-  return `Node.js ${nodeVersion} ignores ${ignored.join(' and ')}, so Starling cannot reach registries through the proxy; upgrade to Node.js 24.5 or later`
-}
-
 /** Reads a variable, preferring its upper-case name. An empty value counts as unset. */
 function settingOf(env: Environment, name: string): string {
   return env[name] || env[name.toLowerCase()] || ''

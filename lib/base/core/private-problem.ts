@@ -7,7 +7,6 @@ export const privateProblemReasons = [
   'peer-differs',
   'unmatched-entry',
   'unverified-registry',
-  'proxy-ignored',
 ] as const
 
 export const privateProblemSchema = object({
@@ -24,5 +23,4 @@ export const privateProblemCodes = {
   'peer-differs': 'PRIVATE_SETTING_DIFFERS',
   'unmatched-entry': 'PRIVATE_ENTRY_UNMATCHED',
   'unverified-registry': 'PRIVATE_UNVERIFIED',
-  'proxy-ignored': 'PROXY_IGNORED',
 } as const satisfies Record<PrivateProblem['reason'], ProblemCode>

@@ -73,7 +73,6 @@ export const problemSummaries = {
   CREDENTIALS_AT_RISK: 'a compromised peer could obtain pull credentials',
   EMBEDDED_MIRROR_ON: 'the embedded mirror of K3s or RKE2 is on',
   EMBEDDED_MIRROR_NEEDED: 'some pulls need the embedded mirror',
-  PROXY_IGNORED: 'this Node.js ignores HTTPS_PROXY',
   PULL_FAILING: 'a pull fails',
   OUTAGE_DECLARED: 'a registry is declared down',
   REGISTRY_UNREACHABLE: 'a registry is unreachable',

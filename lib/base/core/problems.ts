@@ -166,7 +166,6 @@ export const problemCatalog = {
     (node) => `Run ${command('check', node)}, and then turn off embedded-registry in K3s or RKE2`,
   ),
   EMBEDDED_MIRROR_NEEDED: warning('Apply the reported fix before you turn off the embedded mirror'),
-  PROXY_IGNORED: warning('Upgrade to Node.js 24.5 or later'),
 
   PULL_FAILING: warning((node) => `Run ${command('explain IMAGE', node)}`),
   OUTAGE_DECLARED: warning(() => `Once the registry works, run ${command('outage REGISTRY --end')}`),

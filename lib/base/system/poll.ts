@@ -1,5 +1,5 @@
 import { FileChanges } from './file-changes.ts'
-import { SerialQueue } from './serial-queue.ts'
+import { TaskQueue } from './task-queue.ts'
 import { every } from './ticker.ts'
 
 /** Runs a task periodically and on demand. Runs never overlap. */
@@ -7,7 +7,7 @@ export class Poll {
   readonly #act: () => Promise<void>
   readonly #intervalMs: number
   readonly #inputs: (() => readonly string[] | undefined) | undefined
-  readonly #queue = new SerialQueue()
+  readonly #queue = new TaskQueue()
   readonly #changes = new FileChanges()
   #stopTimer: (() => void) | undefined
   #isWaiting = false

@@ -2,7 +2,7 @@ import { constants, open } from 'node:fs/promises'
 import { describeError, systemErrorCode } from '../core/errors.ts'
 import type { Logger } from '../core/ports.ts'
 import { replaceFile } from './replace-file.ts'
-import { SerialQueue } from './serial-queue.ts'
+import { TaskQueue } from './task-queue.ts'
 
 export interface StateFormat<T> {
   /** Plural description of the contents for log messages, such as "peers in quarantine". */
@@ -21,7 +21,7 @@ export class StateFile<T> {
   readonly #path: string
   readonly #format: StateFormat<T>
   readonly #log: Pick<Logger, 'warn'>
-  readonly #writes = new SerialQueue()
+  readonly #writes = new TaskQueue()
   #failed = false
 
   constructor(path: string, format: StateFormat<T>, log: Pick<Logger, 'warn'>) {

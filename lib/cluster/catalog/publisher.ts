@@ -1,6 +1,6 @@
 import { describeError } from '../../base/core/errors.ts'
 import { publicKeyFromPeerId } from '../../base/core/peer-id.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import type { CatalogContext, MirroredRegistry } from './context.ts'
 import type { EpochStore } from './epoch.ts'
 import { reminderMs } from './replica/announcement-pace.ts'
@@ -37,7 +37,7 @@ export class CatalogPublisher {
   readonly #sentMs = new WeakMap<MirroredRegistry, number>()
   /** The registries whose last announcement has added an image. */
   readonly #inSeries = new WeakSet<MirroredRegistry>()
-  readonly #turns = new SerialQueue()
+  readonly #turns = new TaskQueue()
 
   constructor(context: CatalogContext, epochs: EpochStore) {
     this.#context = context

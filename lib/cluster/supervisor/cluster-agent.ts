@@ -7,7 +7,7 @@ import type { ClusterStatusView } from '../../base/core/ops-view.ts'
 import { type Endpoint, parseHostPort } from '../../base/core/peer.ts'
 import type { Clock, Logger, Metrics, Rng, Service, Subscribable } from '../../base/core/ports.ts'
 import { createValue, type Value } from '../../base/core/value.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import { isSameCredentials } from '../trust/files.ts'
 import { isRevocation } from '../trust/join-refusal.ts'
 import { isClosed } from '../trust/revocation-list.ts'
@@ -87,7 +87,7 @@ export async function openClusterAgent(options: ClusterAgentOptions): Promise<Cl
   const { name } = config.node
   const password = await ownPassword(dataDir)
   const stopping = new AbortController()
-  const updates = new SerialQueue()
+  const updates = new TaskQueue()
   let cache = await readClusterCache(dataDir)
   const found = await readTrustFolder(dataDir)
   let folder = found && belongsToAnotherNode(found, name) ? undefined : found

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { Subscribable } from '../../base/core/ports.ts'
 import { createValue } from '../../base/core/value.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import type { ClusterState } from '../trust/cluster-state.ts'
 import { readTrustText } from '../trust/text.ts'
 import { writePrivateFile } from './private-file.ts'
@@ -38,7 +38,7 @@ export async function openClusterStore(dataDir: string, name: string): Promise<C
     maxSizeBytes: 64 * 2 ** 20,
   })
   const value = createValue(parseState(text, file))
-  const changes = new SerialQueue()
+  const changes = new TaskQueue()
   return {
     name,
     current: value.current,

@@ -1,4 +1,4 @@
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import { JoinRefusedError } from '../trust/join-refusal.ts'
 
 /**
@@ -8,7 +8,7 @@ import { JoinRefusedError } from '../trust/join-refusal.ts'
 export class JoinQueue {
   readonly #max: number
   #waiting = 0
-  readonly #queue = new SerialQueue()
+  readonly #queue = new TaskQueue()
 
   /** @param max maximum number of queued and running tasks */
   constructor(max: number) {

@@ -7,8 +7,8 @@ import { createLru } from '../../base/core/lru.ts'
 import type { Attestation, AttestationRegistry } from '../../base/core/messaging.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
 import { StateFile } from '../../base/system/state-file.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import { ThrottledLog } from '../../base/system/throttled-log.ts'
 import {
   type AttestationRefusal,
@@ -66,7 +66,7 @@ export class AttestationStore implements AttestationRegistry, Service {
   #serverCaPem: string
   #revoked: Revoked
   #saveTimer: NodeJS.Timeout | undefined
-  readonly #rechecks = new SerialQueue()
+  readonly #rechecks = new TaskQueue()
 
   constructor(options: AttestationStoreOptions) {
     this.#options = options

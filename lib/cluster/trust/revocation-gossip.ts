@@ -5,7 +5,7 @@ import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Logger, Metrics, Service } from '../../base/core/ports.ts'
 import { replaceFile } from '../../base/system/replace-file.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import {
   formatRevocations,
   isSigned,
@@ -36,7 +36,7 @@ export interface RevocationGossipOptions {
 export function createRevocationGossip(options: RevocationGossipOptions): Service {
   const { credentials, rpc, connector, file, log, metrics } = options
   const unsubscribers: (() => void)[] = []
-  const received = new SerialQueue()
+  const received = new TaskQueue()
 
   const known = (): readonly SignedRevocation[] => (credentials.current().revocations ?? []).filter(isSigned)
   const encoded = (): Uint8Array => Buffer.from(formatRevocations(known()))

@@ -10,7 +10,7 @@ import {
   mergeKept,
 } from '../../base/core/kept-image.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import { ClaimedError } from './completion.ts'
 import type { KeeperOptions } from './keeper-options.ts'
 import type { KeepResponse } from './plan/placement.ts'
@@ -54,7 +54,7 @@ export class Keeper {
   readonly #releasing = new Set<string>()
   readonly #refusals: KeepRefusals
   /** A long download must delay neither a release nor a copy of local blobs. */
-  readonly #queues = { decisions: new SerialQueue(), writes: new SerialQueue(), downloads: new SerialQueue() }
+  readonly #queues = { decisions: new TaskQueue(), writes: new TaskQueue(), downloads: new TaskQueue() }
   #deciding = 0
   #disk: DiskUsage | undefined
   /** A failed pull frees its space before its retry, and a full disk can fail a release, so that is repeated with the same measurement. */

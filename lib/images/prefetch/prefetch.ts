@@ -7,7 +7,7 @@ import { describeError } from '../../base/core/errors.ts'
 import type { PrefetchView } from '../../base/core/ops-view.ts'
 import type { Service } from '../../base/core/ports.ts'
 import { type Problem, problemsOf } from '../../base/core/problems.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import { every } from '../../base/system/ticker.ts'
 import type { UnfinishedLayers } from '../../mirror/routing/unfinished.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
@@ -17,7 +17,7 @@ const intervalMs = 2000
 
 export class NodePrefetch implements Service {
   readonly #options: NodePrefetchOptions
-  readonly #changes = new SerialQueue()
+  readonly #changes = new TaskQueue()
   #running: RunningPrefetch | undefined
   /** The socket of the containerd in which it is running or starting. */
   #socket: string | undefined

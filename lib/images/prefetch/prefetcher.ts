@@ -8,7 +8,7 @@ import type { Digest } from '../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { PrefetchView } from '../../base/core/ops-view.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import { within } from '../../base/system/within.ts'
 import { FailingTasks } from '../copies/failing-tasks.ts'
 import { type JobSources, jobIdOf, PrefetchJob } from './job.ts'
@@ -55,7 +55,7 @@ export class Prefetcher {
   readonly tasks: FailingTasks
   readonly #options: PrefetcherOptions
   readonly #entries = new Map<string, PrefetchEntry>()
-  readonly #changes = new SerialQueue()
+  readonly #changes = new TaskQueue()
   #running:
     | { readonly job: PrefetchJob; readonly stop: AbortController; readonly done: Promise<void> }
     | undefined

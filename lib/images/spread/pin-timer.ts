@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { describeError } from '../../base/core/errors.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
 import type { ImagePuller } from '../../base/core/spread.ts'
-import { SerialQueue } from '../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 
 const retryMs = 10_000
 const minWaitMs = 1_000
@@ -20,7 +20,7 @@ export interface PinTimerOptions {
 /** Removes pins when they expire. Containerd stores the expiry times, so they survive a restart. */
 export class PinTimer {
   readonly #options: PinTimerOptions
-  readonly #queue = new SerialQueue()
+  readonly #queue = new TaskQueue()
   #timer: NodeJS.Timeout | undefined
   #hasPins = false
   #isStopped = false

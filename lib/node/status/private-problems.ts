@@ -1,5 +1,4 @@
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
-import { ignoredProxyProblem } from '../../adapters/upstream/proxy-for.ts'
 import { findLikelyTypo, hashPrivate } from '../../base/config/private-names.ts'
 import type { UpstreamView } from '../../base/core/activity-view.ts'
 import { type CatalogService, isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
@@ -44,7 +43,6 @@ export function privateProblems(
   const add = (reason: PrivateProblem['reason'], detail: string | undefined) => {
     if (detail !== undefined) problems.push(found(reason, detail))
   }
-  add('proxy-ignored', ignoredProxyProblem(process.env, process.versions.node))
   for (const entry of entries) add('unmatched-entry', entryProblem(entry, entries, mirrors, network))
   if (mode !== 'list' || outageAudience === 'all')
     problems.push(...unverifiedProblems(network.imageAccess.unverified(), upstreams))

@@ -1,7 +1,6 @@
 import { registryUrl } from '../../adapters/hosts-toml/configured-hosts.ts'
 import { unknownHostsProblem } from '../../adapters/hosts-toml/upstream-hosts.ts'
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
-import { ignoredProxyProblem } from '../../adapters/upstream/proxy-for.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { advice } from '../../base/core/advice.ts'
@@ -87,8 +86,6 @@ export async function privateLines(
         'registry.plainListen serves no private images, so its clients download them from the registry',
       ),
     )
-  const proxy = status === undefined ? ignoredProxyProblem(process.env, process.versions.node) : undefined
-  if (proxy !== undefined) results.push(warning('PROXY_IGNORED', proxy))
   results.sort((a, b) => (a.detail < b.detail ? -1 : 1))
   return [...results.map((result) => ({ what, ...result })), ...redirectLines(config)]
 }

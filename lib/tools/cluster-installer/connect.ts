@@ -1,7 +1,7 @@
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtempDisposable, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describeError } from '../../base/core/errors.ts'
-import { createTempDir } from '../../base/system/temp-dir.ts'
 import { loadedKubeconfigs } from './cluster-target.ts'
 import type { KubeObject } from './plan/objects.ts'
 import { InstallProblems } from './session.ts'
@@ -80,7 +80,7 @@ async function findLandmark(tools: ClusterTools): Promise<Landmark | undefined> 
 }
 
 async function requireInHelm(tools: ClusterTools, { uid, template }: Landmark): Promise<void> {
-  await using chart = await createTempDir('starling-probe-')
+  await using chart = await mkdtempDisposable(join(tmpdir(), 'starling-probe-'))
   await mkdir(join(chart.path, 'templates'))
   await writeFile(join(chart.path, 'Chart.yaml'), '{apiVersion: v2, name: probe, version: 1.0.0}')
   await writeFile(join(chart.path, 'templates', 'uids.yaml'), `# ${template}\n`)

@@ -3,13 +3,13 @@
 
 import { hash } from 'node:crypto'
 import { globSync, statSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
+import { mkdtempDisposable, readFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { brotliCompressSync, constants } from 'node:zlib'
 import { isSource, packageFileUrl } from '../../base/system/program-files.ts'
-import { createTempDir } from '../../base/system/temp-dir.ts'
 import { type KubeObject, nameLabel } from './plan/objects.ts'
 import type { ChartValues } from './plan/values.ts'
 import type { ClusterTools } from './tools.ts'
@@ -31,7 +31,7 @@ const prefixOf = (digest: string) => `${programName}-${digest.slice(0, 16)}-`
 export async function packOwnProgram(tools: ClusterTools): Promise<PackedProgram> {
   const root = fileURLToPath(new URL('.', packageFileUrl))
   if (!isSource) return packProgram(root)
-  await using dir = await createTempDir('starling-build-')
+  await using dir = await mkdtempDisposable(join(tmpdir(), 'starling-build-'))
   const built = join(dir.path, 'dist')
   await tools.run(process.execPath, [join(root, 'scripts', 'build.ts'), built, '--no-declarations'])
   return await packProgram(built)

@@ -1,10 +1,10 @@
-import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { mkdtempDisposable, readdir, readFile, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parse, parseAllDocuments } from 'yaml'
 import { StarlingError } from '../../base/core/errors.ts'
 import { packageFileUrl } from '../../base/system/program-files.ts'
-import { createTempDir } from '../../base/system/temp-dir.ts'
 import { type HelmRecord, readRecords, writeChart } from './helm-records.ts'
 import type { HelmRelease, InstallFacts } from './plan/facts.ts'
 import { expiredRevisions, wasApplied } from './plan/history.ts'
@@ -45,7 +45,7 @@ export async function parseValues(
   input?: string,
 ): Promise<GivenValues> {
   if (args.length === 0) return { given: {}, addsMirrors: false, endsPause: false }
-  await using dir = await createTempDir('starling-values-')
+  await using dir = await mkdtempDisposable(join(tmpdir(), 'starling-values-'))
   await writeFile(join(dir.path, 'Chart.yaml'), '{apiVersion: v2, name: values, version: 1.0.0}')
   const command = ['install', 'starling-values', dir.path, '--dry-run=client', '--output=json']
   const parseWith = async (options: readonly string[], stdin?: string): Promise<ChartValues> =>
@@ -155,7 +155,7 @@ export async function applyRecord(
   { chart, values }: HelmRecord,
   { paused, description }: { readonly paused: boolean; readonly description: string },
 ): Promise<void> {
-  await using dir = await createTempDir('starling-chart-')
+  await using dir = await mkdtempDisposable(join(tmpdir(), 'starling-chart-'))
   await writeChart(dir.path, chart)
   const next = paused ? pausedValues(values, chart.values) : resumedValues(values)
   await applyRelease(tools, release, next, [dir.path, `--description=${description}`])

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Poll } from '../../../lib/base/system/poll.ts'
-import { SerialQueue } from '../../../lib/base/system/serial-queue.ts'
+import { TaskQueue } from '../../../lib/base/system/task-queue.ts'
 
 test('tasks run sequentially and a failure does not block later tasks', async () => {
-  const queue = new SerialQueue()
+  const queue = new TaskQueue()
   const log: string[] = []
   const task = (name: string) => async () => {
     log.push(`${name} begins`)

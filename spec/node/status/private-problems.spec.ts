@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { ignoredProxyProblem } from '../../../lib/adapters/upstream/proxy-for.ts'
 import { findLikelyTypo, hashPrivate } from '../../../lib/base/config/private-names.ts'
 import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import { privateProblems } from '../../../lib/node/status/private-problems.ts'
@@ -71,16 +70,5 @@ describe('misconfiguration of private images', () => {
   it('suggests a missing port, but not a name that is already private', () => {
     assert.equal(findLikelyTypo('a.io', ['a.io'], ['a.io:5000/app']), 'a.io:5000')
     assert.equal(findLikelyTypo('a.io/team1', ['a.io/team1', 'a.io/team2'], ['a.io/team2/app']), undefined)
-  })
-
-  it('reports an HTTP proxy on Node.js 24.0 to 24.4, without its credentials', () => {
-    const env = { https_proxy: 'http://user:hunter2@proxy.test' }
-    const reported = ['24.0.0', '24.4.1', '24.5.0', '24.10.0', '26.0.0'].filter((version) =>
-      ignoredProxyProblem(env, version),
-    )
-    assert.deepEqual(reported, ['24.0.0', '24.4.1'])
-    assert.doesNotMatch(ignoredProxyProblem(env, '24.0.0') ?? '', /hunter2/)
-    for (const other of [{}, { HTTPS_PROXY: 'socks5://proxy.test' }])
-      assert.equal(ignoredProxyProblem(other, '24.0.0'), undefined)
   })
 })

@@ -2,7 +2,7 @@ import type { ClientReadableStream } from '@grpc/grpc-js'
 import type { BlobHandle, BlobSource } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
-import { SerialQueue } from '../../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../../base/system/task-queue.ts'
 import { ContainerdClient, callBounds, toUnavailable } from './client.ts'
 
 /** Reads blobs through containerd's API when the content directory is inaccessible. */
@@ -45,7 +45,7 @@ class GrpcBlob implements BlobHandle {
   #pieces: AsyncIterator<{ data: Uint8Array }> | undefined
   #rest: Uint8Array = new Uint8Array(0)
   #position = 0
-  readonly #reads = new SerialQueue()
+  readonly #reads = new TaskQueue()
 
   constructor(client: ContainerdClient, namespace: string, digest: Digest, sizeBytes: number) {
     this.#client = client

@@ -7,7 +7,7 @@ import type { StoredBlob } from '../../../base/core/image-writer.ts'
 import { mediaTypes } from '../../../base/core/media-types.ts'
 import { parseReference } from '../../../base/core/reference.ts'
 import { syncFolder } from '../../../base/system/replace-file.ts'
-import { SerialQueue } from '../../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../../base/system/task-queue.ts'
 import { blobPath, blobsFolder } from '../content-folder.ts'
 import { nameAnnotations, nameOf, parseJson } from './layout.ts'
 
@@ -35,7 +35,7 @@ interface IndexDocument {
  */
 export class LayoutWriter {
   readonly #path: string
-  readonly #updates = new SerialQueue()
+  readonly #updates = new TaskQueue()
 
   private constructor(path: string) {
     this.#path = path

@@ -4,7 +4,7 @@ import type { StoreChange } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { Clock, Logger, Metrics, Service } from '../../../base/core/ports.ts'
-import { SerialQueue } from '../../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../../base/system/task-queue.ts'
 import { MapFolder } from './map-folder.ts'
 import { readWithheld, writeWithheld } from './withheld-file.ts'
 
@@ -46,7 +46,7 @@ export function createIntegrityService(options: IntegrityOptions): IntegrityServ
   const folder = new MapFolder(mapsPathOf(dataDir))
   const withheld = new Set<Digest>()
   let prunedMs = Number.NEGATIVE_INFINITY
-  const notes = new SerialQueue()
+  const notes = new TaskQueue()
   let timer: NodeJS.Timeout | undefined
 
   function note(): void {

@@ -2,8 +2,8 @@ import { readFully } from '../../../base/core/bounded.ts'
 import type { BlobHandle, BlobReader, GrowingBlob } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
+import { TaskQueue } from '../../../base/system/task-queue.ts'
 import type { RegistryLimits } from '../limits.ts'
-import { Semaphore } from './semaphore.ts'
 import { TtlCache } from './ttl-cache.ts'
 
 export type LocalStoreLimits = Pick<RegistryLimits, 'maxReads' | 'storeTimeoutMs'>
@@ -33,7 +33,7 @@ const maxKept = 64
  */
 export class LocalStore {
   readonly #limits: LocalStoreLimits
-  readonly #gate: Semaphore
+  readonly #gate: TaskQueue
   #current: ReaderUse
   /** A deleted blob stays readable through its cached handle for at most `keptMs`. */
   readonly #kept = new TtlCache<Digest, OpenBlob>(keptMs, {
@@ -46,7 +46,7 @@ export class LocalStore {
 
   constructor(reader: BlobReader, limits: LocalStoreLimits) {
     this.#limits = limits
-    this.#gate = new Semaphore(limits.maxReads)
+    this.#gate = new TaskQueue(limits.maxReads)
     this.#current = { reader, users: 0, retired: false }
   }
 

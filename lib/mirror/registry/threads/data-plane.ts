@@ -8,7 +8,7 @@ import { diskLimits as limitsAt } from '../../../base/core/disk-space.ts'
 import type { RegistryControl, RequestReport } from '../../../base/core/lookup.ts'
 import type { Endpoint, RegistryEndpoint } from '../../../base/core/peer.ts'
 import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
-import { SerialQueue } from '../../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../../base/system/task-queue.ts'
 import type { BootListener } from '../boot/boot-listener.ts'
 import { BufferPool } from '../buffer-pool.ts'
 import { fillSpools } from '../handlers/fill-spool.ts'
@@ -61,7 +61,7 @@ export class DataPlane {
   readonly #peers: PeerClient
   readonly #stopped = new AbortController()
   readonly #serverOptions: Omit<RegistryServerOptions, 'credentials'>
-  readonly #bootTurns = new SerialQueue()
+  readonly #bootTurns = new TaskQueue()
   #boot: { readonly listener: BootListener; readonly endpoints: BootListening['endpoints'] } | undefined
   #isStopping = false
 

@@ -5,7 +5,7 @@ import { describeError } from '../../../base/core/errors.ts'
 import { type PeerRpc, rpcProtocols } from '../../../base/core/messaging.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import type { Clock, Logger } from '../../../base/core/ports.ts'
-import { SerialQueue } from '../../../base/system/serial-queue.ts'
+import { TaskQueue } from '../../../base/system/task-queue.ts'
 import { applies, type CapacityResult, capacityTerms } from '../ranking/capacity.ts'
 import { sourcePolicy } from '../ranking/policy.ts'
 import { decodeCapacity, encodeCapacity, maxMessageSizeBytes } from './messages.ts'
@@ -41,7 +41,7 @@ export class CapacityTests {
   /** As a leader: the last test that it has passed with each zone. A failure may be the follower's fault. */
   readonly #passes = new LRUCache<string, CapacityResult>({ max: maxEntries })
   #startsMs: readonly number[] = []
-  readonly #tests = new SerialQueue()
+  readonly #tests = new TaskQueue()
 
   constructor(options: CapacityTestsOptions) {
     this.#options = options
