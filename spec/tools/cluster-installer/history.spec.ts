@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { isOlder } from '../../../lib/base/core/versions.ts'
 import {
   expiredRevisions,
-  isOlder,
   type Revision,
   rollbackTarget,
 } from '../../../lib/tools/cluster-installer/plan/history.ts'

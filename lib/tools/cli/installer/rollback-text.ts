@@ -1,7 +1,7 @@
 // The plan of a rollback.
 
 import { isObject } from '../../../base/core/is-object.ts'
-import { isOlder } from '../../cluster-installer/plan/history.ts'
+import { isOlder } from '../../../base/core/versions.ts'
 import { resumedValues } from '../../cluster-installer/plan/paused.ts'
 import { type ChartValues, mergeValues } from '../../cluster-installer/plan/values.ts'
 import type { Rollback } from '../../cluster-installer/rollback.ts'

@@ -1,5 +1,6 @@
 // Selects revisions of the Helm release. Every history is sorted from the oldest revision to the newest.
 
+import { isOlder } from '../../../base/core/versions.ts'
 import type { ChartValues } from './values.ts'
 
 export interface Revision {
@@ -24,12 +25,6 @@ export const wasApplied = ({ status }: Pick<Revision, 'status'>): boolean =>
 /** Builds from Git can share a version number. */
 function buildOf({ version, values: { image, program } }: Revision): string {
   return `${version} ${image?.repository ? image.digest || image.tag || version : program?.digest}`
-}
-
-/** Compares semantic versions. A pre-release precedes its release. */
-export function isOlder(version: string, other: string): boolean {
-  const sortable = (text: string) => (text.includes('-') ? text.replace('-', 'a') : `${text}b`)
-  return sortable(version).localeCompare(sortable(other), 'en', { numeric: true }) < 0
 }
 
 /** The last applied revision of another build than the current one, and the revision that has replaced that build. */
