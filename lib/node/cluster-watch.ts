@@ -6,7 +6,7 @@ import type { UnlistedImage } from '../base/core/outage-readiness.ts'
 import type { ExpectedNodes, Member } from '../base/core/peer.ts'
 import type { Clock, Logger, Service } from '../base/core/ports.ts'
 import { every } from '../base/system/ticker.ts'
-import { within } from '../base/system/within.ts'
+import { upTo } from '../base/system/within.ts'
 import { ClusterLoad } from '../mirror/activity/cluster-load.ts'
 import type { NodeLoad } from '../mirror/activity/load.ts'
 import { PortChecks } from '../mirror/activity/port-checks.ts'
@@ -104,7 +104,7 @@ export function createClusterWatch(
     rollCaller,
     ports,
     async refresh() {
-      await within(refreshTimeoutMs, Promise.all([rollCaller?.refresh(), ports.refresh()])).catch(() => {})
+      await upTo(refreshTimeoutMs, Promise.all([rollCaller?.refresh(), ports.refresh()]))
     },
     async start() {
       timers = [

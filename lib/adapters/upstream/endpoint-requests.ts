@@ -8,7 +8,7 @@ import {
   type TagCheck,
 } from '../../base/core/tag-check.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { silenceTiming } from './endpoint-state.ts'
 import { type HostResponse, isFromRegistry } from './host-response.ts'
@@ -154,7 +154,7 @@ export class EndpointRequests {
   /** Whether a host responds with success to containerd's request for content that cannot exist. Never rejects. */
   async sendsPageToContainerd(name: TagName, host: UpstreamHost, timeoutMs: number): Promise<boolean> {
     const signal = AbortSignal.any([this.#endpoints.signal, AbortSignal.timeout(timeoutMs)])
-    const outcome = this.#probe && (await within(timeoutMs, this.#probe(name, host, signal)).catch(() => {}))
+    const outcome = this.#probe && (await upTo(timeoutMs, this.#probe(name, host, signal)))
     return outcome === 'page'
   }
 

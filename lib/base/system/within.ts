@@ -17,6 +17,11 @@ export async function within<T>(timeoutMs: number, work: Promise<T>): Promise<T>
   }
 }
 
+/** Like `within`, for optional work: resolves to undefined if `work` fails or is late. */
+export function upTo<T>(timeoutMs: number, work: Promise<T>): Promise<T | undefined> {
+  return within(Math.max(0, timeoutMs), work).catch(() => undefined)
+}
+
 /** Settles as `work` does, or resolves to undefined when the signal is aborted. */
 export async function untilAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T | undefined> {
   const { promise: aborted, resolve } = Promise.withResolvers<undefined>()

@@ -2,7 +2,7 @@ import { lookup } from 'node:dns/promises'
 import { describeError } from '../../base/core/errors.ts'
 import type { Endpoint } from '../../base/core/peer.ts'
 import type { Logger } from '../../base/core/ports.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 
 const maxEndpoints = 256
 /** The system resolver retries an unresponsive name server for 20 seconds or more, and cannot be cancelled. */
@@ -33,7 +33,7 @@ export function createBootstrapResolver(
   async function resultOf(entry: Endpoint): Promise<Endpoint[]> {
     const pending = lookups.get(entry) ?? addressesOf(entry)
     lookups.set(entry, pending)
-    const found = await within(lookupWaitMs, pending).catch(() => undefined)
+    const found = await upTo(lookupWaitMs, pending)
     if (found !== undefined) lookups.delete(entry)
     return found ?? []
   }

@@ -2,7 +2,7 @@
 // keeps standard input open, and the command runs until the plugin acknowledges the archive.
 
 import type { Readable } from 'node:stream'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 
 /** The connections buffer some tens of megabytes, which a link of 1 Mbit/s delivers in this time. */
 const acknowledgementTimeoutMs = 600_000
@@ -25,7 +25,7 @@ export function attachedInput(input: Readable, listBytes: number) {
     list: readList(),
     /** Call it after reading the list. Also resolves if the input ends or fails, or after a timeout. */
     async acknowledged() {
-      await within(acknowledgementTimeoutMs, chunks.next()).catch(() => {})
+      await upTo(acknowledgementTimeoutMs, chunks.next())
     },
     [Symbol.dispose]: () => void input.destroy(),
   }

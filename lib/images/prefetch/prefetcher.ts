@@ -9,7 +9,7 @@ import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { PrefetchView } from '../../base/core/ops-view.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { TaskQueue } from '../../base/system/task-queue.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import { FailingTasks } from '../copies/failing-tasks.ts'
 import { type JobSources, jobIdOf, PrefetchJob } from './job.ts'
 import type { WantedBuild } from './plan/planner.ts'
@@ -261,7 +261,7 @@ export class Prefetcher {
     }
     this.#isStopped = true
     this.#running?.stop.abort()
-    if (this.#running !== undefined) await within(stopMs, this.#running.done).catch(() => {})
+    if (this.#running !== undefined) await upTo(stopMs, this.#running.done)
   }
 }
 

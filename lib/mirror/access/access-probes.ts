@@ -10,7 +10,7 @@ import { probeWaitMs } from '../../adapters/upstream/upstream-reach.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo, within } from '../../base/system/within.ts'
 import type { Endpoints } from './endpoints.ts'
 import type { Evidence } from './evidence.ts'
 import type { Grants } from './grants.ts'
@@ -115,7 +115,7 @@ export class AccessProbes {
     const startedMs = clock.wallMs()
     const sources = async () => {
       // Half of the wait, so that an unresponsive holder cannot turn a 404 into a timeout.
-      await within(probeWaitMs / 2, Promise.resolve(learning)).catch(() => {})
+      await upTo(probeWaitMs / 2, Promise.resolve(learning))
       return this.#sourcesOf(name, held)
     }
     const probe = await endpoints

@@ -3,7 +3,7 @@ import type { CatalogService } from '../../base/core/cluster.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Logger } from '../../base/core/ports.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import { AccessProbes, type AccessProbesOptions, isDecisive } from './access-probes.ts'
 import { heldDigests } from './held-digests.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
@@ -42,9 +42,6 @@ export interface PullDecision extends ImageAccess {
 }
 
 /** Waits for a promise, but no longer than the timeout. */
-const upTo = <T>(timeoutMs: number, work: Promise<T>) =>
-  within(Math.max(0, timeoutMs), work).catch(() => undefined)
-
 /** Gathers the facts for `imageAccess` from the grants, the evidence, the peers and, if the mode requires it, the registry. */
 export class OpenImages {
   readonly peers: SharedEvidence

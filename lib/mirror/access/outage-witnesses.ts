@@ -1,6 +1,6 @@
 import type { OutageCheck, OutageCheckMode } from '../../adapters/upstream/outage-check.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import type { SharedEvidence } from './shared-evidence.ts'
 import { type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
@@ -31,7 +31,7 @@ export class OutageWitnesses {
 
   /** Like `confirm`, but no peer requests a registry that responds promptly to this node. Never rejects. */
   async isDown(image: HeldImage, timeoutMs: number): Promise<boolean> {
-    const own = await within(ownHeadStartMs, this.check(image)).catch(() => undefined)
+    const own = await upTo(ownHeadStartMs, this.check(image))
     return own !== 'up' && (await this.confirm(image, timeoutMs)) === 'down'
   }
 
@@ -42,10 +42,7 @@ export class OutageWitnesses {
       if (isRegistryUp) reports.up++
       if (isRegistryDown) reports.down++
     })
-    const [own, recipients] = await Promise.all([
-      this.check(image),
-      within(timeoutMs, asking).catch(() => undefined),
-    ])
+    const [own, recipients] = await Promise.all([this.check(image), upTo(timeoutMs, asking)])
     if (own === 'up') return own
     if (reports.up > 0) return 'up-for-peer'
     return reports.down > 0 || recipients === 0 ? own : 'unclear'

@@ -1,5 +1,5 @@
 import type { BlobName } from '../../base/core/lookup.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import { installCheckRepository } from '../activity/traffic.ts'
 import { isDecisive } from './access-probes.ts'
 import type { Endpoints } from './endpoints.ts'
@@ -66,7 +66,7 @@ export function checkPull(manifest: BlobName, options: PullChecksOptions): PullC
   return {
     isServed: () => found === 'served',
     async isPrivate() {
-      waiting ??= within(maxWaitMs, known.promise).catch(() => {})
+      waiting ??= upTo(maxWaitMs, known.promise)
       await waiting
       return found === 'withheld'
     },

@@ -3,7 +3,7 @@ import type { ListedDownload } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { type BlobName, progressIntervalMs, type TransferProgress } from '../../base/core/lookup.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import { DownloadList } from './download-list.ts'
 import { needsPause } from './ranking/own-bottleneck.ts'
 import type { OwnSample } from './ranking/own-downloads.ts'
@@ -101,7 +101,7 @@ export class RegistryTrials {
         this.#preparation = this.#pause = undefined
         this.#preparedMs.set(peerId, this.#nowMs)
       })
-      this.#preparation = within(sourcePolicy.noiseMs, prepared).catch(() => {})
+      this.#preparation = upTo(sourcePolicy.noiseMs, prepared)
       if (this.#pause === undefined) await this.#preparation
     }
     return this.#trial !== undefined || this.#pause !== undefined
@@ -114,11 +114,11 @@ export class RegistryTrials {
 
   /** Returns what a trial needs from a new request of containerd. */
   async requested(blob: BlobName, claim: Request): Promise<TrialStep | undefined> {
-    if (this.#pause !== undefined) await within(sourcePolicy.farCostMs, this.#pause).catch(() => {})
+    if (this.#pause !== undefined) await upTo(sourcePolicy.farCostMs, this.#pause)
     if (this.#trial === undefined) return undefined
     const running = this.#options.sources.running(this.#nowMs)
     const effects = this.#step({ type: 'requested', blob, running })
-    if (effects.waitMs !== undefined) await within(effects.waitMs, this.#ended.promise).catch(() => {})
+    if (effects.waitMs !== undefined) await upTo(effects.waitMs, this.#ended.promise)
     return this.#perform(effects, blob, claim)
   }
 

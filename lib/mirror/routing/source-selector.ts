@@ -18,7 +18,7 @@ import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Metrics } from '../../base/core/ports.ts'
 import { addedBy } from '../../base/core/store-view.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import type { SourceModel } from '../flights/planner/claimant-events.ts'
 import type { FlightFacts } from '../flights/planner/role-health.ts'
 import { defaultFlightSettings } from '../flights/planner/settings.ts'
@@ -314,7 +314,7 @@ export class SourceSelector extends PeerRanking implements SourceModel {
       const manifest = await this.#options.readManifest(digest)
       if (manifest !== undefined) pull.manifestRead(digest, manifest)
     })
-    if (reads.length > 0) await within(sourcePolicy.noiseMs, Promise.all(reads)).catch(() => {})
+    if (reads.length > 0) await upTo(sourcePolicy.noiseMs, Promise.all(reads))
     return pulls.assign(blob, this.nowMs)
   }
 

@@ -1,7 +1,7 @@
 import type { ManifestName } from '../../adapters/upstream/registry-client.ts'
 import type { ListPods, PodFacts } from '../../base/core/pods.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import { isSameName, pullingPods } from '../access/rules/pulling-pods.ts'
 
 const intervalMs = 10_000
@@ -50,7 +50,7 @@ export class FailingPods<Failure extends PodFailure> {
     this.#isFollowing = before.size > 0
     if (!this.#isFollowing) return
     // Without a response, the pods are unknown, so each failure lasts until it expires.
-    const all = await within(listingMs, listPods(undefined, { mayBeStale: true })).catch(() => undefined)
+    const all = await upTo(listingMs, listPods(undefined, { mayBeStale: true }))
     for (const failure of all === undefined ? [] : failures()) {
       const { name } = failure
       const repositories = new Set([name.repository, ...originalsOf(name.registry, name.repository)])

@@ -8,7 +8,7 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { addedBy } from '../../base/core/store-view.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import type { MachineTags } from './machine-tags.ts'
 
 /** Limits how long these checks delay a pull. After it, peers resolve the tag, so a distant peer fails no pull. */
@@ -71,8 +71,7 @@ export class TagSource {
   async whyRegistry(known: KnownTag): Promise<string | undefined> {
     const { machineTags, probe, clock } = this.#options
     const { registry, repository, tag, digest, platform, startedMs } = known
-    const inTime = <T>(work: Promise<T>) =>
-      within(startedMs + lookupBudgetMs - clock.monotonicMs(), work).catch(() => undefined)
+    const inTime = <T>(work: Promise<T>) => upTo(startedMs + lookupBudgetMs - clock.monotonicMs(), work)
     const parts = (await inTime(machineTags.partsOf(known, digest, platform))) ?? [digest]
     const name = `${registry}/${repository}:${tag}`
     const attempt = this.#attemptOf(name, known, parts)

@@ -13,7 +13,7 @@ import type { Endpoint, ExpectedNodes } from '../../base/core/peer.ts'
 import type { ListPods } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { createSystemRng, systemClock } from '../../base/system/clock.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 
 /** Starling starts without waiting for its Node object, so a long timeout delays nothing. It only ends requests that can never succeed. */
 const nodeTimeoutMs = 3_600_000
@@ -68,8 +68,7 @@ export class PodStartup {
    * @param variables the result of `exportVariables`
    */
   async waitForAddress(variables: Promise<void> | undefined): Promise<void> {
-    if (this.#options.externalIp === true && variables !== undefined)
-      await within(addressTimeoutMs, variables).catch(() => {})
+    if (this.#options.externalIp === true && variables !== undefined) await upTo(addressTimeoutMs, variables)
   }
 
   /** Returns the peers that DNS cannot provide. Never throws. */

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { plainHost } from '../../../base/core/host-rates.ts'
 import { type BlobName, progressIntervalMs } from '../../../base/core/lookup.ts'
 import { every } from '../../../base/system/ticker.ts'
-import { within } from '../../../base/system/within.ts'
+import { upTo } from '../../../base/system/within.ts'
 import { type Exchange, unavailable } from '../handlers/exchange.ts'
 import type { Needs } from '../handlers/services.ts'
 import { assumedRegistryRate, ConnectionDelay } from '../transfer/plan/boot-delay.ts'
@@ -72,7 +72,7 @@ export class BootGate {
     const upload = this.#track(exchange, blob)
     const deadlineMs = now() + limits.headersAfterMs
     if (upload !== undefined && this.#mustLeave(upload, assumedRegistryRate)) {
-      await within(checkWaitMs, this.#check(upload)).catch(() => {})
+      await upTo(checkWaitMs, this.#check(upload))
       this.#judge(upload)
     }
     while (upload !== undefined && !out.signal.aborted && now() < deadlineMs) {

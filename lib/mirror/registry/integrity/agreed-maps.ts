@@ -3,7 +3,7 @@ import { type ChunkMap, chunkMapKey, onlyPrefixes, verifiesRanges } from '../../
 import type { Digest } from '../../../base/core/digest.ts'
 import type { Candidate, CandidatePeer } from '../../../base/core/lookup.ts'
 import { maxBufferedSizeBytes } from '../../../base/core/spool.ts'
-import { within } from '../../../base/system/within.ts'
+import { upTo } from '../../../base/system/within.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
 import { ended } from '../transfer/ended.ts'
 import { voteOnMaps } from '../transfer/plan/map-vote.ts'
@@ -97,7 +97,7 @@ export class AgreedMaps {
         else return void (map && supplied.push({ peer, map }))
       }
     }
-    await within(timeoutMs, Promise.all([ask(), ask()])).catch(() => {})
+    await upTo(timeoutMs, Promise.all([ask(), ask()]))
     enough.abort(ended)
     const claims = toClaims(supplied)
     // A disagreement is left to the transfer's vote, which settles it.
@@ -149,7 +149,7 @@ export class AgreedMaps {
     const distanceMs = questionDelayMs(candidates.slice(0, maxVotes))
     const asked = [ask(), ask()]
     const wait = (timeoutMs: number) =>
-      within(timeoutMs + distanceMs, Promise.race([agreed, Promise.all(asked)])).catch(() => {})
+      upTo(timeoutMs + distanceMs, Promise.race([agreed, Promise.all(asked)]))
     await wait(mapTimeoutMs)
     asked.push(ask())
     await wait(supplied.length >= 2 ? mapTimeoutMs : secondMapTimeoutMs - mapTimeoutMs)

@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache'
 import { type ChunkMap, isMappable, verifiesRanges } from '../../../base/core/chunk-map.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type { Clock, Metrics } from '../../../base/core/ports.ts'
-import { within } from '../../../base/system/within.ts'
+import { upTo } from '../../../base/system/within.ts'
 import { largeBuffer } from '../buffer-pool.ts'
 import type { LocalBlob, LocalStore } from '../local/local-store.ts'
 import {
@@ -183,7 +183,7 @@ export class LocalIntegrity {
     const { startedMs, result } = this.#make(digest, blob, 'digest')
     const leftMs = hashBudgetMs - (isSuspect ? 0 : this.#options.clock.monotonicMs() - startedMs)
     if (leftMs <= 0) return undefined
-    const hashed = await within(canRetry ? peerWaitMs : leftMs, result).catch(() => undefined)
+    const hashed = await upTo(canRetry ? peerWaitMs : leftMs, result)
     if (hashed === undefined) return canRetry || isSuspect ? { kind: 'verifying' } : undefined
     this.count('hashed-first')
     return typeof hashed === 'string' ? { kind: hashed } : { kind: 'map', local: hashed }

@@ -3,7 +3,7 @@ import type { Digest } from '../../../base/core/digest.ts'
 import type { CandidatePeer } from '../../../base/core/lookup.ts'
 import type { Metrics } from '../../../base/core/ports.ts'
 import { maxBufferedSizeBytes } from '../../../base/core/spool.ts'
-import { within } from '../../../base/system/within.ts'
+import { upTo } from '../../../base/system/within.ts'
 import type { PeerClient } from '../peers/peer-client.ts'
 import { ended } from '../transfer/ended.ts'
 import {
@@ -71,7 +71,7 @@ export function createMapCheck(deps: MapCheckDeps): StartCheck {
       return undefined
     }
     const asked = ask()
-    await within(secondHolderMs + distanceMs, asked).catch(() => {})
+    await upTo(secondHolderMs + distanceMs, asked)
     // If the first call has ended, the second sends no request. Otherwise the faster one aborts the other.
     return (await ask()) ?? asked
   }

@@ -4,7 +4,7 @@ import { describeError, StarlingError, systemErrorCode } from '../../../base/cor
 import type { CandidatePeer } from '../../../base/core/lookup.ts'
 import { formatEndpoint } from '../../../base/core/peer.ts'
 import type { Clock } from '../../../base/core/ports.ts'
-import { TimeoutError, within } from '../../../base/system/within.ts'
+import { TimeoutError, upTo, within } from '../../../base/system/within.ts'
 import { BufferPool } from '../buffer-pool.ts'
 import { hopHeader } from '../http/request.ts'
 import type { RegistryLimits } from '../limits.ts'
@@ -190,9 +190,7 @@ function release(connection: PeerConnection, place: PoolSlot): void {
   const readAll = async (): Promise<void> => {
     while ((await connection.read()) !== undefined);
   }
-  void within(discardTimeoutMs, readAll())
-    .catch(() => {})
-    .then(() => place.free(connection))
+  void upTo(discardTimeoutMs, readAll()).then(() => place.free(connection))
 }
 
 const cancelled: Failure = { ok: false, outcome: 'cancelled', reason: 'the request was cancelled' }

@@ -10,7 +10,7 @@ import { isReachable } from '../../../base/core/peer.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import type { Clock, Service } from '../../../base/core/ports.ts'
 import type { StateFile } from '../../../base/system/state-file.ts'
-import { within } from '../../../base/system/within.ts'
+import { upTo } from '../../../base/system/within.ts'
 import { chooseStewards, contender } from '../../flights/planner/rendezvous.ts'
 import type { OwnSample } from '../ranking/own-downloads.ts'
 import { sourcePolicy } from '../ranking/policy.ts'
@@ -115,7 +115,7 @@ export class RateService implements Service {
     if (!(await this.exchange(registry, true, suspect))) return false
     if (isCheap || this.#coordinatorsOf(registry)[0] !== suspect) return true
     const request = this.#ask(suspect, { registry, isTrying: true })
-    const response = await (isHolder ? within(sourcePolicy.noiseMs, request).catch(() => undefined) : request)
+    const response = await (isHolder ? upTo(sourcePolicy.noiseMs, request) : request)
     if (response === undefined || response.isGranted === true) return true
     await this.exchange(registry, false, suspect)
     return false
