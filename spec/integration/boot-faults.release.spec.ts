@@ -9,13 +9,9 @@ import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { starlingBin } from '../support/starling-program.ts'
 import { type BootLab, bootPort, type NewNode, startBootLab, waiting } from './boot-lab.ts'
 import { ingestedBytes, skipLab } from './containerd-lab.ts'
 
-/** Version 0.13.0, the last one without a boot entry. */
-const withoutBoot = '5b58b9fd'
 const mebibyte = 2 ** 20
 const releases = (await containerdReleases()).filter(({ series }) => series !== '1.6')
 
@@ -117,29 +113,6 @@ describe('the boot entry', { skip: skipLab || skipWithoutNamespaces() }, () => {
         const { id, tookMs } = await node.pull(image.name)
         assert.equal(id, image.config.digest)
         t.diagnostic(`failed after ${Math.round(failedMs)} ms; the retry took ${Math.round(tookMs)} ms`)
-      })
-
-      it('passes on the images of a node of 0.13.0, and fails no pull that reaches such a node', {
-        skip: skipWithoutReleased(withoutBoot),
-      }, async (t) => {
-        const { starling } = boot.holder
-        const restartAs = async (bin: string) => {
-          await starling.stop()
-          starling.bin = bin
-          await starling.start()
-          await boot.lab.cluster.waitWhole()
-        }
-        t.after(() => restartAs(starlingBin))
-        await restartAs(await releasedBin(withoutBoot))
-        await using node = await boot.addNewNode(release)
-        const entries = [undefined, `${starling.address}:${bootPort}`, new URL(starling.registryUrl).host]
-        const isFromPeers: boolean[] = []
-        for (const address of entries) {
-          const image = await boot.seed('open')
-          await node.useEntry(boot.keys.public, address)
-          isFromPeers.push((await node.pull(image.name)).registryBytes < image.sizeBytes)
-        }
-        assert.deepEqual(isFromPeers, [true, false, false])
       })
 
       it("keeps serving after the members' CAs are replaced", async () => {

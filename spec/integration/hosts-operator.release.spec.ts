@@ -7,16 +7,9 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
 import { eventually } from '../support/eventually.ts'
-import { codeBlocks } from '../support/manual.ts'
 import { hasProblem, problemCodesOf } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
-import {
-  release0110,
-  release0120,
-  release0130,
-  releasedBin,
-  skipWithoutReleased,
-} from '../support/released.ts'
+import { release0130, releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { registry, skipLab } from './containerd-lab.ts'
@@ -228,7 +221,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
     for (const end of ['stop', 'kill'] as const)
       for (const isEdited of [false, true])
         it(`an upgrade and a rollback after a ${end} fail no pull${isEdited ? ', with an edited file' : ''}`, {
-          skip: skipWithoutReleased(release0120),
+          skip: skipWithoutReleased(),
         }, async (t) => {
           let round = 0
           const change = async (bin: string) => {
@@ -240,7 +233,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
             await pullFromPeer()
             assert.deepEqual(await passwordsOfPull(), [`password-${round}`])
           }
-          const old = await releasedBin(release0120)
+          const old = await releasedBin()
           await starling().stop()
           starling().bin = old
           await starling().start()
@@ -255,54 +248,5 @@ for (const release of skipLab === false ? await testedReleases() : []) {
           assert.deepEqual(new Set(allText().match(/password-\d/g)), new Set([`password-${round}`]))
           assert.doesNotMatch(allText(), /PRIVATE KEY|starling/)
         })
-
-    for (const end of ['stop', 'kill'] as const)
-      it(`the manual's rollback of a standalone host fails no pull after a ${end}`, {
-        skip: skipWithoutReleased(release0120),
-      }, async () => {
-        const settings = await readFile(starling().configFile, 'utf8')
-        const old = await releasedBin(release0120)
-        const [script = ''] = codeBlocks('docs/install/upgrade.md', 'sh', 'Roll back').slice(-1)
-        async function follow(line: string): Promise<unknown> {
-          const [program, ...words] = line.split(' ')
-          if (program === 'systemctl') return starling()[words[0] === 'stop' ? end : 'start']()
-          if (program === 'npm') {
-            // The older version fails a pull only if it replaces a file that has the mirror's key.
-            assert.doesNotMatch(allText(), /PRIVATE KEY/)
-            return Object.assign(starling(), { bin: old })
-          }
-          return runOrFail(process.execPath, [starling().bin, ...words, '--config', starling().configFile])
-        }
-        await starling().stop()
-        await writeFile(
-          starling().configFile,
-          stringify({ ...parse(settings), removeHostsAtStop: undefined }),
-        )
-        await whilePulling(async () => {
-          await starling().start()
-          await eventually(hasMirror, waits)
-          for (const line of script.trim().split('\n')) await follow(line)
-          await pullFromPeer()
-          await starling().stop()
-        }).finally(() => writeFile(starling().configFile, settings))
-        assert.deepEqual(await passwordsOfPull(), ['password-0'])
-      })
-
-    it('a rollback to 0.11.0 fails no pull, with a comment in a generated file', {
-      skip: skipWithoutReleased(release0110),
-    }, async () => {
-      const settings = await readFile(starling().configFile, 'utf8')
-      const old = await releasedBin(release0110)
-      await whilePulling(async () => {
-        await starling().kill()
-        await appendFile(file(), '# Note\n')
-        await writeFile(starling().configFile, stringify({ ...parse(settings), retainLayers: undefined }))
-        starling().bin = old
-        await starling().start()
-        await pullFromPeer()
-        await starling().stop()
-      }).finally(() => writeFile(starling().configFile, settings))
-      assert.deepEqual(await passwordsOfPull(), ['password-0'])
-    })
   })
 }

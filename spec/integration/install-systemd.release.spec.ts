@@ -14,7 +14,7 @@ import { buildImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { librariesOf } from '../support/program-files.ts'
 import { readPackageFile } from '../support/project.ts'
-import { previousRelease, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { bootSystemdHost, type SystemdHost, skipWithoutCgroup2 } from '../support/systemd-host.ts'
 import { findSystemdTree } from '../support/systemd-tree.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -160,10 +160,10 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
 
   it('uninstalls, restores the files and restarts containerd', uninstallBoth)
 
-  it('upgrades the previous release one host at a time', {
-    skip: skipWithoutReleased(previousRelease),
+  it('upgrades the last release one host at a time, and rolls back', {
+    skip: skipWithoutReleased(),
   }, async () => {
-    const previous = await pack(await releasedBin(previousRelease), 'previous')
+    const previous = await pack(await releasedBin(), 'previous')
     await npmInstallBoth(previous)
     await installBoth()
     await pullFromPeer(server, agent)
@@ -188,6 +188,11 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
       assert.notEqual(startedAt, before[index]?.startedAt)
     }
     await agent.type('systemctl', 'reload', 'starling')
+    for (const host of [agent, server]) {
+      await npmInstall(host, previous)
+      await host.type('systemctl', 'restart', 'starling')
+      await pullFromPeer(server, agent)
+    }
     await uninstallBoth()
   })
 })

@@ -7,7 +7,7 @@ import { parse } from 'smol-toml'
 import { eventually } from '../support/eventually.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { failingOutput } from '../support/kube/workstation.ts'
-import { release0130, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import {
   findScaleOutPrograms,
   nodeImageReference,
@@ -22,7 +22,7 @@ const hostsDir = '/etc/containerd/certs.d/_default'
 const programs = await findScaleOutPrograms()
 
 describe('boot-config', {
-  skip: ('missing' in programs && programs.missing) || skipWithoutReleased(release0130),
+  skip: ('missing' in programs && programs.missing) || skipWithoutReleased(),
 }, () => {
   let lab: ScaleOutLab
   let script: string
@@ -37,7 +37,7 @@ describe('boot-config', {
   before(async () => {
     if ('missing' in programs) return
     lab = await openScaleOutLab(programs, { layout: 'eks', newNodes: 1, scale: 0.01 })
-    const plugin = `${dirname(await releasedBin(release0130))}/kubectl-starling`
+    const plugin = `${dirname(await releasedBin())}/kubectl-starling`
     await lab.shell(`${plugin} install --yes --node-image ${nodeImageReference} 2>&1`)
     await lab.deploy()
   })
@@ -89,7 +89,7 @@ describe('boot-config', {
 
   it('fails no pull after a rollback, also in an outage', async () => {
     await lab.shell('kubectl starling rollback --yes')
-    assert.equal(await listsEntry(), true)
+    assert.equal(await listsEntry(), false)
     await lab.untilProtected()
     for (const state of ['unlimited', 'outage'] as const) {
       await lab.setRegistries(state)

@@ -12,16 +12,16 @@ import { standardLayout } from '../support/kube/layouts.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
 import { openWorkstation, type Shell } from '../support/kube/workstation.ts'
-import { release090, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 
 const waiting = { timeoutMs: 240_000, intervalMs: 2000 }
 const { root } = standardLayout
 const nameOf = (target: string) => `${registryName}/team/${target}:1`
 const used = ['idle', 'running', 'secret']
 const programs = await findKubernetes()
-const skip = 'missing' in programs ? programs.missing : skipWithoutReleased(release090)
+const skip = 'missing' in programs ? programs.missing : skipWithoutReleased()
 
-describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
+describe('kept images of the last release on disks between 80 and 85 %', { skip }, () => {
   let cluster: KubeCluster
   let shell: Shell
   let secretDigest = ''
@@ -91,7 +91,7 @@ describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
       await pushImage(cluster.registry, `team/${name}:1`, image)
       if (name === 'secret') secretDigest = image.root.digest
     }
-    await shell(`${join(dirname(await releasedBin(release090)), 'kubectl-starling')} ${install}`)
+    await shell(`${join(dirname(await releasedBin()), 'kubectl-starling')} ${install}`)
     await Promise.all(used.map((name) => run(name, nodes()[0])))
     await untilKept(2)
     await kubectl('delete', 'pod', 'idle', 'secret')
@@ -99,14 +99,10 @@ describe('kept images of 0.9.0 on disks between 80 and 85 %', { skip }, () => {
   })
   after(() => cluster?.[Symbol.asyncDispose]())
 
-  it('outlast the upgrade, which hides the private one from its keeper', async () => {
-    assert.ok((await list(nodes()[1], keptNamespace, 'content')).includes(secretDigest))
+  it('outlast the upgrade, and the private one stays hidden from its keeper', async () => {
     await shell(`kubectl starling ${install}`)
-    await eventually(
-      async () => !(await list(nodes()[1], keptNamespace, 'content')).includes(secretDigest),
-      waiting,
-    )
     await untilKept(2)
+    assert.ok(!(await list(nodes()[1], keptNamespace, 'content')).includes(secretDigest))
     await assertNoHarm()
   })
 

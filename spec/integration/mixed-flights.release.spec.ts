@@ -4,39 +4,31 @@ import { fastestSnapshotter } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { realisticImage } from '../support/realistic-image.ts'
-import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { ingestedBytes, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
 import { assertRoles, mib, sharedCopies } from './flights-lab.ts'
 
-/** One node runs each release, after two nodes of this version. */
-const releases = Object.entries({
-  '0.3.0': '38b9156e',
-  '0.4.0': release040,
-  '0.5.0': '93ab2a9d',
-  '0.6.0': 'ad914ed2',
-  '0.7.0': '7e43d5e8',
-})
-const currentNodes = 2
+const [currentNodes, releasedNodes] = [4, 3]
 const startTimeoutMs = 90_000
 /** The download takes three seconds, so the other nodes join it in mid-transfer. */
 const [sizeBytes, bytesPerSecond] = [24 * mib, 8 * mib]
 
-describe('nodes of this version and of earlier releases', {
-  skip: skipLab || skipWithoutReleased(release040),
+describe('nodes of this version and of the last release', {
+  skip: skipLab || skipWithoutReleased(),
 }, () => {
   let lab: Lab
   before(async () => {
-    const bins = await Promise.all(releases.map(([, commit]) => releasedBin(commit)))
+    const bin = await releasedBin()
     lab = await startLab({
-      nodes: currentNodes + releases.length,
+      nodes: currentNodes + releasedNodes,
       started: 0,
       cri: true,
       registryKind: 'token',
       bytesPerSecond,
       snapshotter: fastestSnapshotter(),
     })
-    for (const [index, bin] of bins.entries()) lab.node(currentNodes + index).starling.bin = bin
+    for (const { starling } of lab.nodes.slice(currentNodes)) starling.bin = bin
     await Promise.all(lab.nodes.map(({ starling }) => starling.start(startTimeoutMs)))
     await lab.cluster.waitWhole(undefined, startTimeoutMs)
   })
@@ -75,7 +67,7 @@ describe('nodes of this version and of earlier releases', {
 
   for (const [name, index] of [
     ['this version starts', 0],
-    ...releases.map(([version], index) => [`${version} starts`, currentNodes + index] as const),
+    ['the last release starts', currentNodes],
     ['all start together', undefined],
   ] as const)
     it(`share a download when ${name}`, async () => {

@@ -7,7 +7,7 @@ import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
-import { release0110, skipWithoutReleased } from '../support/released.ts'
+import { skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { blobFile } from './containerd-lab.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
@@ -15,13 +15,13 @@ import { reports } from './private-auto-nodes.ts'
 import { waiting } from './silence-lab.ts'
 import { hangs, isStarling, type SilentSites, startSilentSites } from './silent-sites.ts'
 
-const skip = skipPrefetch || skipWithoutNamespaces() || skipWithoutReleased(release0110)
+const skip = skipPrefetch || skipWithoutNamespaces() || skipWithoutReleased()
 const revoked = { ...pullSecret, password: 'revoked' }
 /** Containerd before 2.3 has no timeout of its own for a response. */
 const timesOut = () => elapse(20_000, "the cache's timeout").then(() => 504)
 const slow = async () => void (await elapse(3_000, 'latency'))
 
-describe('outages of several registries, beside a node of 0.11.0', { skip }, () => {
+describe('outages of several registries, beside a node of the last release', { skip }, () => {
   const undo = new AsyncDisposableStack()
   let lab: SilentSites['lab']
   let setUp: SilentSites['setUp']
@@ -39,7 +39,7 @@ describe('outages of several registries, beside a node of 0.11.0', { skip }, () 
   }
 
   before(async () => {
-    ;({ lab, setUp } = await startSilentSites(undo, release0110))
+    ;({ lab, setUp } = await startSilentSites(undo))
   })
   after(() => undo.disposeAsync())
 

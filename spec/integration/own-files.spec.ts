@@ -8,9 +8,7 @@ import { type ClusterNetwork, loopbackNetwork, reserveAddress } from '../support
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
-import { release0110, releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { beyondGate } from '../support/scope.ts'
 import { type Lab, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 import { pull } from './private-lab.ts'
 
@@ -110,21 +108,6 @@ describe("pulls on a node with the chart's settings", { skip: skipLab }, () => {
     await symlink(at('moved'), at('linked'))
     await pullThrough('moved')
     await pullThrough('linked')
-    await starling().start()
-  })
-
-  it('succeed after a crash and a rollback to 0.11.0, which leaves no key in certs.d', {
-    skip: beyondGate || skipWithoutReleased(release0110),
-  }, async () => {
-    const { bin } = starling()
-    await eventually(listsMirror, waits)
-    await starling().kill()
-    starling().bin = await releasedBin(release0110)
-    await starling().start()
-    await pullFromPeer()
-    await starling().stop()
-    assert.deepEqual(globSync('{*,.starling*}', { cwd: at('certs.d') }), [])
-    starling().bin = bin
     await starling().start()
   })
 

@@ -69,9 +69,7 @@ describe('a cluster of the released version', { skip: skipWithoutReleased() }, (
       const keys = ['--authority', join(trustDir, 'ca')]
       const order = ['spread', 'registry.test/upgrade:0', '--max-disk', '100', ...keys]
       const { code, stdout } = await node(0).cli(...order)
-      const old = stdout.matchAll(/^(node-\d) +failed .*this version of Starling does not support spread/gm)
-      assert.deepEqual([code, ...Array.from(old, ([, name]) => name)], [1, 'node-2', 'node-5'], stdout)
-      assert.equal(stdout.match(/^node-\d +done /gm)?.length, 4, stdout)
+      assert.deepEqual([code, stdout.match(/^node-\d +done /gm)?.length], [0, 6], stdout)
     })
   })
 })

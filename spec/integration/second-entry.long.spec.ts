@@ -11,7 +11,7 @@ import { createContainer } from '../support/containers.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
-import { installed, installedSettings, managedHosts, withoutInstalled } from '../support/installed.ts'
+import { installed, installedSettings, managedHosts } from '../support/installed.ts'
 import { measure } from '../support/limits.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
@@ -20,8 +20,6 @@ import { type Lab, type LabNode, registry, skipLab, startLab } from './container
 import { imageOf, outlook, sees } from './private-auto-nodes.ts'
 import { type PasswordRegistry, setPrivate, startTokenRegistry } from './private-lab.ts'
 
-/** Version 0.8.0, the last one without the second entry. */
-const release = '578d074b'
 /** Version 0.12.0, the last one whose health reports never exceed a datagram. */
 const shortening = 'a73cf0fb'
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
@@ -268,18 +266,16 @@ describe('a new installation that mirrors "*", on three versions of containerd',
   })
 
   it('breaks no pull after a crash, or a rollback that keeps the files', {
-    skip: beyondGate || skipWithoutReleased(release),
+    skip: beyondGate || skipWithoutReleased(),
   }, async () => {
     const old = await held('open/rollback')
-    await setPrivate(third.starling, installed.private, {
-      ...withoutInstalled,
-      ...installed,
+    await setPrivate(third.starling, 'credentials', {
       manageHosts: false,
       removeHostsAtStop: undefined,
     })
     await third.starling.kill()
     assert.equal(await push('team/stopped', 'only'), await pull(third, 'team/stopped', pullSecret))
-    third.starling.bin = await releasedBin(release)
+    third.starling.bin = await releasedBin()
     await third.starling.start()
     assert.equal(await push('team/stopped', 'next'), await pull(third, 'team/stopped', pullSecret))
     await eventually(async () => (await outlook(third, nameOf('open/rollback'))) === 'public', waiting)

@@ -15,9 +15,7 @@ import { reports } from './private-auto-nodes.ts'
 import { waiting } from './silence-lab.ts'
 import { hangs, isStarling, type SilentSites, startSilentSites } from './silent-sites.ts'
 
-/** Version 0.10.0, which runs on the holder and so confirms the outages. */
-const release = 'ce4ce1fd'
-const skip = skipPrefetch || skipWithoutNamespaces() || skipWithoutReleased(release)
+const skip = skipPrefetch || skipWithoutNamespaces() || skipWithoutReleased()
 const certsDirOf = ({ starling }: LabNode) => join(starling.dir, 'certs.d')
 const probeDirs = async (node: LabNode) => (await readdir(certsDirOf(node))).filter(isProbeName)
 
@@ -27,7 +25,7 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
   let setUp: SilentSites['setUp']
 
   before(async () => {
-    ;({ lab, setUp } = await startSilentSites(undo, release))
+    ;({ lab, setUp } = await startSilentSites(undo))
   })
   after(() => undo.disposeAsync())
 

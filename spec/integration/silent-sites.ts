@@ -32,13 +32,13 @@ interface PullExpectation {
 
 export type SilentSites = Awaited<ReturnType<typeof startSilentSites>>
 
-/** A holder that runs `release`, and two pulling nodes. The last one has the newest containerd. */
-export async function startSilentSites(undo: AsyncDisposableStack, release: string) {
+/** A holder that runs the last release, and two pulling nodes. The last one has the newest containerd. */
+export async function startSilentSites(undo: AsyncDisposableStack) {
   const releases = (await containerdReleases()).filter((one) => one.skip === false).slice(-2)
   const lab = await startSilenceLab(undo, releases)
   const { starling } = lab.node(0)
   await starling.stop()
-  starling.bin = await releasedBin(release)
+  starling.bin = await releasedBin()
   await starling.start()
   await lab.cluster.waitWhole()
   let lastPod: Promise<unknown> = Promise.resolve()
@@ -90,7 +90,6 @@ export async function startSilentSites(undo: AsyncDisposableStack, release: stri
       const pod = { name: registry, revision: '1', images: [name], createdMs: 0 }
       lastPod = lastPod.then(() => lab.runPod(0, pod, true)).then(() => seen('namespaces'))
       await lastPod
-      // Version 0.10.0 can withdraw the namespace's record while it writes the first kept copy.
       for (const node of pullers) await eventually(() => knowsKeptCopy(node, name), waiting)
       for (const { pods } of lab.apis.slice(1))
         pods.set(registry, { ...podObject(pod), status: { containerStatuses: [] } })

@@ -16,7 +16,7 @@ import { eventually } from '../support/eventually.ts'
 import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { realisticImage } from '../support/realistic-image.ts'
-import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { withoutAes } from '../support/without-aes.ts'
 import { skipLab, waitHolders } from './containerd-lab.ts'
@@ -98,19 +98,16 @@ describe('nodes with and without AES instructions', { skip: !hasHardwareAes && '
   })
 
   it('reuse stored checksums after a rollback and an upgrade', {
-    skip: beyondGate || skipWithoutReleased(release040),
+    skip: beyondGate || skipWithoutReleased(),
   }, async () => {
-    for (const [bin, sums] of [
-      [await releasedBin(release040), 'crc32'],
-      [weak.bin, 'gmac'],
-    ] as const) {
-      const blob = await shareBlob(weak, fast, sums)
-      assert.equal(await blob.pull(), sums)
+    for (const [round, bin] of [await releasedBin(), weak.bin].entries()) {
+      const blob = await shareBlob(weak, fast, `round ${round}`)
+      assert.equal(await blob.pull(), 'crc32')
       await weak.stop()
       weak.bin = bin
       await weak.start()
       await cluster.waitWhole()
-      assert.equal(await blob.pull(), sums)
+      assert.equal(await blob.pull(), 'crc32')
       const usedMap = async () =>
         ((await weak.metric('starling_integrity_served_total', 'check="map"')) ?? 0) > 0
       await eventually(usedMap, { what: 'a response that the stored map verified' })

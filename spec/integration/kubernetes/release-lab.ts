@@ -1,4 +1,4 @@
-// A cluster whose release moves between 0.11.0 and the current code, beside continuous pulls.
+// A cluster whose release moves between the last release and the current code, beside continuous pulls.
 
 import assert from 'node:assert/strict'
 import { cp, writeFile } from 'node:fs/promises'
@@ -15,7 +15,7 @@ import type { KubeMachine } from '../../support/kube/machine.ts'
 import { findKubernetes, type KubePrograms } from '../../support/kube/programs.ts'
 import { failingOutput, openWorkstation } from '../../support/kube/workstation.ts'
 import { readPackageFile } from '../../support/project.ts'
-import { release0110, releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
 
 export const waiting = { timeoutMs: 180_000, intervalMs: 1000 }
 export const nextVersion = '99.0.0'
@@ -26,9 +26,9 @@ export const certsDir = '/etc/containerd/certs.d'
 export const mirrorEntry = /certs\.d\/(?!blocked\.test)[^/]+\/hosts\.toml:.*:5002/
 
 const programs = await findKubernetes()
-export const skip = 'missing' in programs ? programs.missing : skipWithoutReleased(release0110)
+export const skip = 'missing' in programs ? programs.missing : skipWithoutReleased()
 
-/** Installs 0.11.0 on two nodes, which both keep an image. `plugin` runs the current code under a later version number. */
+/** Installs the last release on two nodes, which both keep an image. `plugin` runs the current code under a later version number. */
 async function openLab(cluster: KubeCluster, tools: KubePrograms) {
   const shell = await openWorkstation(cluster, tools)
   const nodes = cluster.machines as [KubeMachine, KubeMachine]
@@ -85,7 +85,7 @@ async function openLab(cluster: KubeCluster, tools: KubePrograms) {
     await pushImage(cluster.registry, `team/${name}:1`, await sleepingImage(name))
   await whilePulling(nodes[1], steady, async () => {
     await shell(
-      `${pluginIn(dirname(await releasedBin(release0110)))} install --node-image ${registryName}/mirror/node:1`,
+      `${pluginIn(dirname(await releasedBin()))} install --node-image ${registryName}/mirror/node:1`,
     )
   })
   await runPod(cluster, 'kept', { image: kept, on: nodes[0] })
