@@ -41,6 +41,7 @@ describe("another private repository's blob", () => {
   })
   const named = (repository: string, originals = [repository]) => ({ repository, originals })
   const ofTeam = { heldUnder: ['team/cart'] }
+  const ofGroup = { heldUnder: ['org/team/app'] }
   const declared = {
     ...settings,
     public: { imports: true, duringOutage: false, repositories: ['a.io/mail'] },
@@ -49,7 +50,17 @@ describe("another private repository's blob", () => {
     ['a stored layer', settings, {}, {}, 'common-layer'],
     ['a layer in flight', settings, {}, downloading(registry), 'common-layer'],
     ['a layer in flight from another registry', settings, {}, downloading('b.io'), 'other-repository'],
-    ['a deeper repository of its owner', settings, named('team/a/b'), ofTeam, 'common-layer'],
+    ['a repository below its owner', settings, named('team/a/b'), ofTeam, 'other-repository'],
+    ['a repository above its owner', settings, named('org/x'), ofGroup, 'other-repository'],
+    ['another group of its organization', settings, named('org/dev/x'), ofGroup, 'other-repository'],
+    ['another repository of its group', settings, named('org/team/x'), ofGroup, 'common-layer'],
+    [
+      'a layer in flight for another group',
+      settings,
+      named('org/dev/x'),
+      downloading(registry, 'org/team/app'),
+      'other-repository',
+    ],
     ['another owner', settings, named('teams/mail'), ofTeam, 'other-repository'],
     ['a repository with the name of its owner', settings, named('team'), ofTeam, 'other-repository'],
     [

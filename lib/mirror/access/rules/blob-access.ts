@@ -78,10 +78,13 @@ export function blobAccess(
 
 /**
  * Registries do not validate every manifest that they serve, so a user who can push can list any digest as a layer. Sharing therefore
- * stays within one owner: the first component of the path. All repositories with a single component have the same owner.
+ * stays within one owner: the repository's parent path, because registries such as GitLab give `org/team` and `org/dev` to different
+ * tenants. All repositories with a single component have the same owner.
  */
 function haveOneOwner(some: readonly string[], others: readonly string[]): boolean {
-  const owners = [...some, ...others].map((repository) => repository.slice(0, repository.indexOf('/') + 1))
+  const owners = [...some, ...others].map((repository) =>
+    repository.slice(0, repository.lastIndexOf('/') + 1),
+  )
   return some.length > 0 && others.length > 0 && new Set(owners).size === 1
 }
 

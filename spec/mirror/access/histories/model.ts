@@ -47,7 +47,7 @@ export const homeOf = (image: number): string => images[image]?.home ?? ''
 export const baseOf = (image: number): number => images[image]?.base ?? 0
 export const registryOf = (image: number): number => images[image]?.registry ?? 0
 export const isBuild = (image: number): boolean => images[image]?.isBuild === true
-export const ownerOf = (repository: string): string => repository.replace(/\/.*/, '')
+export const ownerOf = (repository: string): string => repository.replace(/\/[^/]*$/, '')
 export const isPrivate = (repository: string): boolean =>
   privatePrefixes.some((prefix) => repository.startsWith(`${prefix}/`))
 
