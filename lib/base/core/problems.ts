@@ -198,7 +198,7 @@ export const problemCatalog = {
   COPYING_FAILED: warning(
     "Remove the reported cause, and check that node's log; the node retries automatically",
   ),
-  PRIVATE_COPY_EXPOSED: error('Free disk space, or remove the image from that node'),
+  PRIVATE_COPY_EXPOSED: error('Free disk space on that node, which otherwise gives up the copy'),
   CATALOG_LARGE: warning('Raise the memory limit, or keep used images for a shorter period'),
   KEEPING_BEHIND: warning(
     () => `Delete unused images later, or list short-lived ones in ${key('keepUsed.exclude')}`,

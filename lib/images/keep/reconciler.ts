@@ -259,6 +259,7 @@ export class KeepReconciler {
     this.#pacedMs = nowMs + Math.min(pace.maxWaitMs, (nowMs - facts.nowMs) / pace.maxShare)
     const copiesOf = (some: readonly string[]) => some.flatMap((name) => local.copy(name) ?? [])
     await this.#keeper.release(copiesOf(found.release), copiesOf(found.spare))
+    await this.#keeper.endExposure()
     if (this.#needsSweep) await this.#options.sweep()
     this.#needsSweep = false
   }
@@ -307,6 +308,7 @@ export class KeepReconciler {
     const image = [wanted, tracked.heard].reduce<KeptImage>((a, b) => (b ? mergeKept(a, b) : a), known)
     const blobs = copy ? local.contentOf(copy).blobs : []
     const masked = copy ? round.masked(copy, blobs) : []
+    const isExposed = copy !== undefined && this.#keeper.noteExposure(copy, masked)
     const held = copy && { copy, ...local.tagsOf(copy), isIntact: !isDamaged(copy), masks: masksOf(masked) }
     const [isMoving, runsHere] = [this.#keeper.isMoving(name), this.#running?.has(image.digest) === true]
     const { view: cluster, inputs } = recordInputs(round.cluster, image)
@@ -323,7 +325,8 @@ export class KeepReconciler {
     if (used && keepers.length === 0 && expiryOf(used, image.lastUsedMs) > wallMs) result.unkept = image
     if (change === undefined) tracked.heard = undefined
     else if (typeof change === 'string') found[change].push(name)
-    else if (!this.#keeper.update(change.copy, change.tags, masked)) result.exposed = image
+    else this.#keeper.update(change.copy, change.tags, masked)
+    if (isExposed) result.exposed = image
     if (wanted !== undefined && plan.outdated.length > 0)
       round.requests.report(tracked, wanted, plan.outdated)
     if (plan.isShort && terms !== undefined) {

@@ -111,7 +111,7 @@ export function keepProblems({
     exposed.map((image) => nameOf({ image })),
     3,
   )
-  const exposure = `pods on this node can read the private copy of ${names}, because hiding it needs disk space for one layer`
+  const exposure = `pods on this node can read the private copy of ${names}, because it cannot be hidden; it moves to another node, or is deleted within minutes`
   return [
     ...(exposed.length > 0 ? [problem('PRIVATE_COPY_EXPOSED', exposure)] : []),
     ...failures,

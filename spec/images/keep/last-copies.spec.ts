@@ -206,16 +206,55 @@ it('another node reports an image whose keepers are down, but neither a restart 
   assert.deepEqual(seen, [0, 1, 0, 0])
 })
 
-it('a private copy that has no space to be masked stays, and is reported', async () => {
-  const { cluster, first, job, copiesOf } = start(1)
-  const image = await job(cluster.build('app:1', 90))
-  fillTo(first, 81.5)
-  first.stop()
-  cluster.isPrivate = true
-  first.start()
-  await cluster.pass(4000)
-  const codes = keepProblems(first.reconciler?.state()).map(({ code }) => code)
-  assert.deepEqual([copiesOf(image), codes, cluster.counts.renewals], [[1], ['PRIVATE_COPY_EXPOSED'], 0])
+describe('a private copy that has no space to be masked', () => {
+  /** Restarts the nodes, with all images private from then on. */
+  function turnPrivate(cluster: ReturnType<typeof start>['cluster'], full: SimulatedNode) {
+    fillTo(full, 81.5)
+    for (const node of cluster.live()) node.stop()
+    cluster.isPrivate = true
+    for (const node of cluster.nodes) node.start()
+  }
+  const codesOf = ({ reconciler }: SimulatedNode) => keepProblems(reconciler?.state()).map(({ code }) => code)
+
+  it('is reported, and deleted if no other node can take it', async () => {
+    const { cluster, first, job, copiesOf } = start(1)
+    const image = await job(cluster.build('app:1', 90))
+    turnPrivate(cluster, first)
+    await cluster.pass(4000)
+    assert.deepEqual([copiesOf(image), codesOf(first)[0]], [[1], 'PRIVATE_COPY_EXPOSED'])
+    await cluster.pass(3.5 * minuteMs)
+    assert.deepEqual([copiesOf(image), cluster.counts.renewals], [[0], 0])
+    assert.equal(cluster.reportedLosses().length, 1)
+    assert.ok(!codesOf(first).includes('PRIVATE_COPY_EXPOSED'))
+  })
+
+  for (const [title, copies] of [
+    ['goes if another node keeps the image', 2],
+    ['moves if it is the last one', 1],
+  ] as const)
+    it(title, async () => {
+      const { cluster, job, copiesOf } = start(2, `keepUsed: {enabled: true, copies: ${copies}}`)
+      const image = await job(cluster.build('app:1', 90))
+      const [full] = cluster.keepers(image)
+      assert.ok(full)
+      turnPrivate(cluster, full)
+      await cluster.pass(minuteMs)
+      assert.deepEqual([full.copies.size, copiesOf(image), cluster.reportedLosses()], [0, [1], []])
+    })
+
+  it('stays if it is the last one, and a copy that another node keeps can free the space', async () => {
+    const { cluster, first, job, copiesOf } = start(2)
+    const [, second] = cluster.nodes
+    assert.ok(second)
+    const redundant = await job(cluster.build('other:1', 8))
+    fillTo(second, 75)
+    const last = await job(cluster.build('app:1', 90))
+    assert.deepEqual(copiesOf(last, redundant), [1, 2])
+    turnPrivate(cluster, first)
+    await cluster.pass(minuteMs)
+    assert.deepEqual([copiesOf(last, redundant), cluster.reportedLosses()], [[1, 1], []])
+    assert.deepEqual(cluster.keepers(last), [first])
+  })
 })
 
 it('another node counts an image without a copy while its only node is down, and warns of no lost copy', async () => {

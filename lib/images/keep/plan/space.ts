@@ -170,3 +170,20 @@ export function excess(
     pressed: take(() => !isPressed || isBelow('admit')),
   }
 }
+
+/**
+ * The copies that a node gives up because it lacks `neededBytes` to mask a private one. That copy itself goes, unless it is the last
+ * one, and copies that other nodes keep too can free the space.
+ */
+export function excessForMasking(
+  exposed: SizedCopy,
+  neededBytes: number,
+  holdings: readonly SizedCopy[],
+  space: Space,
+): SizedCopy[] {
+  if (exposed.role !== 'last') return [exposed]
+  const ledger = new Ledger(holdings, space)
+  const redundant = releaseOrder(holdings, space.marginMs).filter(({ role }) => role !== 'last')
+  const fits = () => ledger.exclusive.bytes + neededBytes <= ledger.limitBytes('critical', 'now')
+  return ledger.shrink(redundant, fits) ?? [exposed]
+}
