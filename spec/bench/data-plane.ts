@@ -9,7 +9,7 @@ import { cipher } from './support/curl.ts'
 
 type Log = (line: string) => void
 
-const compared = ['local', 'proxied', 'striped', 'redirected'] as const
+const compared = ['local', 'proxied', 'striped'] as const
 type Compared = (typeof compared)[number]
 const small = (name: Compared) => `${name}-small`
 const parts = ['hashing', ...compared, ...compared.map(small), 'failures', 'lies', 'links']
@@ -35,8 +35,6 @@ async function compareAll(
   for (const name of names) {
     const rows: (string | number)[][] = []
     for (const clients of [1, 8, 64]) {
-      // Range requests are never redirected.
-      if (name === 'redirected' && size === 'large' && clients > 1) continue
       const whole = size === 'small' || clients === 1
       const load = {
         clients,

@@ -11,7 +11,7 @@ import { containerdReleases } from '../support/containerd-release.ts'
 import { buildImage, bytesBlob, type TestImage } from '../support/oci-image.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, registry, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
-import { pull, setPrivate, startHtpasswdRegistry } from './private-lab.ts'
+import { pull, startHtpasswdRegistry } from './private-lab.ts'
 
 const releases = skipLab === false ? (await containerdReleases()).filter(({ skip }) => skip === false) : []
 const challenge = { 'www-authenticate': 'Basic realm="mock"' }
@@ -142,17 +142,5 @@ describe('responses of a mock holder', { skip: skipLab }, () => {
     }
     const name = await publish(image, held)
     await pull(lab.node(1), name, pullSecret).finally(() => assertIsolated('manifests'))
-  })
-
-  it('redirects public images with mode: redirect, but never private ones', {
-    skip: releases.at(-1)?.series.startsWith('1.'),
-  }, async () => {
-    behaviour = undefined
-    await setPrivate(lab.node(1).starling, [`${registry}/team`], { transfer: { mode: 'redirect' } })
-    await pull(lab.node(1), await publish(await nextImage()), pullSecret)
-    assertIsolated('blobs')
-    await setPrivate(lab.node(1).starling, [])
-    await pull(lab.node(1), await publish(await nextImage()), pullSecret)
-    assert.notDeepEqual(fromContainerd(), [])
   })
 })

@@ -30,8 +30,6 @@ export interface CandidatePeer {
 /** A holder to try. Candidates are listed in order of preference. */
 export interface Candidate {
   readonly peer: CandidatePeer
-  /** Milliseconds since the peer's last message at the time of the lookup, if known. */
-  readonly lastSeenAgoMs?: number
   /** The peer is penalized or in another zone, and is used only after the others have failed. */
   readonly isReserve?: true
   /** A responsive reserve in the zone of the first candidate, which may confirm a blob's chunk map. */

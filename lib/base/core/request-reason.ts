@@ -5,7 +5,6 @@ export const requestReasons = [
   'cached',
   'peer',
   'shared-download',
-  'redirected',
   'requeued',
   'not-modified',
   'metadata',

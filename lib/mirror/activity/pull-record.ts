@@ -39,8 +39,8 @@ export interface PullPart extends ContentRequest {
 export interface UncountedTraffic {
   /** The bytes that the mirror has sent since the blob last reached the store. */
   servedBytes: number
-  /** The source of the other bytes, if the mirror has declined or redirected a request. */
-  rest?: 'peers' | 'registry' | undefined
+  /** The mirror has declined a request, so the other bytes come from the registry. */
+  isDeclined?: boolean
   /** The bytes that were served in an outage. They count only once their image is stored. */
   held?: { readonly kind: TrafficKind; readonly bytes: number; maxBytes: number } | undefined
 }

@@ -17,7 +17,7 @@ export interface PullTrafficOptions {
 
 /**
  * Derives the traffic figures from the pulls. Two kinds of bytes are counted late:
- * - Containerd downloads a declined or redirected blob itself, so its size is known only once it is stored.
+ * - Containerd downloads a declined blob itself, so its size is known only once it is stored.
  * - In an outage, a pull that lacks one layer downloads the others again at each retry. They count once, when the image is stored.
  */
 export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions): PullListener {
@@ -41,20 +41,18 @@ export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions
   }
 
   function noteResponse(download: UncountedTraffic, report: RequestReport): void {
-    if (isMiss(report)) download.rest = 'registry'
-    else if (report.source === 'redirect') download.rest = 'peers'
+    if (isMiss(report)) download.isDeclined = true
     else if (report.status === 200 && report.bytes === report.sizeBytes) restart(download)
     else download.servedBytes += report.bytes
   }
 
-  function blobStored(registry: string | undefined, part: PullPart, sizeBytes: number): void {
-    const { servedBytes, rest, held } = part.download
+  function blobStored(part: PullPart, sizeBytes: number): void {
+    const { servedBytes, isDeclined, held } = part.download
     restart(part.download)
     const bytes = sizeBytes - servedBytes
-    if (rest === undefined || bytes <= 0) return
-    if (rest === 'registry' && held !== undefined) held.maxBytes = servedBytes
-    if (rest === 'registry') count(rest, bytes)
-    else add(rest, bytes, registry, part, sizeBytes)
+    if (!isDeclined || bytes <= 0) return
+    if (held !== undefined) held.maxBytes = servedBytes
+    count('registry', bytes)
   }
 
   return {
@@ -72,7 +70,7 @@ export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions
         for (const part of pull.parts.values()) {
           const { target, download } = part
           const sizeBytes = sizes.get(target)
-          if (sizeBytes !== undefined && log.isRecent(pull)) blobStored(pull.registry, part, sizeBytes)
+          if (sizeBytes !== undefined && log.isRecent(pull)) blobStored(part, sizeBytes)
           const { held } = download
           if (held === undefined || images.length === 0 || !isDigest(target) || !log.isInImage(target))
             continue
@@ -87,5 +85,5 @@ export function pullTraffic({ log, isDown, isImport, count }: PullTrafficOptions
 /** The blob is complete, so a later request begins another download. */
 function restart(download: UncountedTraffic): void {
   download.servedBytes = 0
-  download.rest = undefined
+  download.isDeclined = false
 }

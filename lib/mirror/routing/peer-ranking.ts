@@ -226,11 +226,9 @@ export class PeerRanking {
 
   protected candidate(member: Member): Candidate {
     const { peerId } = member.record
-    const lastSeenAgoMs = this.#options.heard?.agoMs(peerId)
     const roundTripMs = this.roundTripMs(peerId)
     return {
       ...toCandidate(member),
-      ...(lastSeenAgoMs !== undefined && { lastSeenAgoMs }),
       ...(roundTripMs > 0 && { roundTripMs }),
     }
   }

@@ -109,8 +109,7 @@ export class TagSource {
     const request = report.fromPeer || this.#attempts.size === 0 ? undefined : report.content
     if (request === undefined || !isDigest(request.target)) return
     const { target, repository } = request
-    // The outcome of a redirect is unknown until the blob is stored.
-    const isUnserved = isMiss(report) || report.incomplete || report.source === 'redirect'
+    const isUnserved = isMiss(report) || report.incomplete
     for (const attempt of this.#attempts.values()) {
       if (attempt.registry !== report.registry) continue
       const isPart = attempt.parts.has(target)

@@ -33,8 +33,7 @@ export function createReadAhead(
     log,
     hasLocal: (registry, digest) => catalog.hasLocal(registry, digest),
     nameOf: (peerId) => membership.get(peerId)?.record.name,
-    // A redirected request reports no progress, so its layer would seem to be queued.
-    maxBytes: () => (transfer().mode === 'proxy' ? (transfer().readAheadBytes ?? 0) : 0),
+    maxBytes: () => transfer().readAheadBytes ?? 0,
     async createFile(neededBytes) {
       const limits = diskLimits(transfer().evictionPercent)
       const file = await createSpoolFile(dataDir, neededBytes, limits).catch(() => undefined)

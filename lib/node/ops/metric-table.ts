@@ -160,7 +160,6 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_requests_incomplete_total: counter('Responses that ended before their Content-Length'),
   starling_request_reports_dropped_total: counter('Request log entries dropped under load'),
   starling_transfers_total: counter('Attempts to fetch content from a peer', 'outcome'),
-  starling_redirects_total: counter('Decisions on redirecting a request to a peer', 'outcome'),
   starling_avoided_peer_seconds: gauge(
     'Remaining time for which a peer is avoided as a source',
     'peer',

@@ -40,5 +40,5 @@ export function createTrafficMetrics(metrics: Metrics): TrafficMetrics {
 
 function sourceOf({ status, source, local }: RequestReport): keyof typeof sourceLabels {
   if (status >= 400 || source === 'none') return 'registry'
-  return source === 'peer' || source === 'redirect' || local === false ? 'peers' : 'local'
+  return source === 'peer' || local === false ? 'peers' : 'local'
 }

@@ -87,13 +87,7 @@ export async function privateLines(
       ),
     )
   results.sort((a, b) => (a.detail < b.detail ? -1 : 1))
-  return [...results.map((result) => ({ what, ...result })), ...redirectLines(config)]
-}
-
-function redirectLines({ transfer }: NodeConfig): CheckLine[] {
-  if (transfer === undefined || transfer.mode === 'proxy') return []
-  const detail = `transfer.mode is ${transfer.mode}, so a compromised peer can obtain pull credentials for any registry that private does not cover; ${advice.set({ 'transfer.mode': 'proxy' })}`
-  return [{ what: 'transfer.mode', ...warning('CREDENTIALS_AT_RISK', detail) }]
+  return results.map((result) => ({ what, ...result }))
 }
 
 function nodeCredentialsResult(name: string): CheckResult {

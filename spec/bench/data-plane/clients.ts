@@ -29,8 +29,8 @@ export async function runClients(load: ClientLoad): Promise<LoadEnd> {
   const curl = findProgram('curl')
   if (curl === undefined) throw new Error('curl is not installed')
   const common = [
-    ...['silent', 'show-error', 'fail', 'http1.1', 'output = "/dev/null"', 'location'],
-    // Starling redirects only clients that are known to support it.
+    ...['silent', 'show-error', 'fail', 'http1.1', 'output = "/dev/null"'],
+    // The mirror adapts its responses to containerd's version.
     'user-agent = "containerd/2.1.4"',
     'write-out = "%{size_download} %{time_pretransfer} %{time_starttransfer}\\n"',
     ...options(tls),

@@ -15,26 +15,17 @@ import { startPullThrough } from '../support/pull-through.ts'
 import type { Subject } from './measure.ts'
 
 /** The role of each node. */
-const roles = [
-  'holder',
-  'second',
-  'third',
-  'requester',
-  'unchecked holder',
-  'unchecked requester',
-  'redirecting',
-] as const
+const roles = ['holder', 'second', 'third', 'requester', 'unchecked holder', 'unchecked requester'] as const
 type Role = (typeof roles)[number]
 
 const transferOf: Partial<Record<Role, object>> = {
   'unchecked holder': { verify: 'off' },
   'unchecked requester': { verify: 'off' },
-  redirecting: { mode: 'redirect' },
 }
 
 /** The servers to compare, for one blob size. */
 export interface Scene extends AsyncDisposable {
-  readonly subjects: Readonly<Record<'local' | 'proxied' | 'striped' | 'redirected', readonly Subject[]>>
+  readonly subjects: Readonly<Record<'local' | 'proxied' | 'striped', readonly Subject[]>>
 }
 
 /** Concurrency limits high enough that no request is rejected. */
@@ -167,10 +158,6 @@ export async function startScene(sizeBytes: number): Promise<Scene> {
         nginxProxy,
         of('Starling, from one holder', requester, one, [holder], nginxProxy.what),
         of('Starling, from three holders', requester, three, second, nginxProxy.what),
-      ],
-      redirected: [
-        nginxProxy,
-        of('Starling, redirected to one holder', node('redirecting'), one, [holder], nginxProxy.what),
       ],
     },
     [Symbol.asyncDispose]: () => cleanup.disposeAsync(),

@@ -42,16 +42,11 @@ describe("the kubelet's files", () => {
     }
   })
 
-  it('exclude other trust keys, and redirects, which containerd follows with its client certificate', () => {
+  it('exclude other trust keys', () => {
     const trust = { kubelet: k3sFilesIn('/agent') }
     const parse = (config: object) => parseConfig(JSON.stringify(config), '/config.yaml', { hostname: 'a' })
     assert.deepEqual(parse({ trust }).trustKubelet, trust.kubelet)
-    for (const config of [
-      { trust: { ...trust, authority: '/ca' } },
-      { trust, transfer: { mode: 'redirect' } },
-      { trust, transfer: { mode: 'auto' } },
-    ])
-      assert.throws(() => parse(config), { code: 'CONFIG_INVALID' })
+    assert.throws(() => parse({ trust: { ...trust, authority: '/ca' } }), { code: 'CONFIG_INVALID' })
   })
 
   it('distinguish a certificate that is not issued yet from a damaged one', async () => {

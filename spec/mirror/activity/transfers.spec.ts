@@ -158,11 +158,9 @@ describe('the traffic of a node', () => {
     content.requested(reportOf({ status: 404 }))
     content.stored({ type: 'blob-put', blob })
     content.stored({ type: 'blob-put', blob })
-    content.requested(reportOf({ status: 307, source: 'redirect', bytes: 0 }))
-    content.stored({ type: 'blob-put', blob })
     content.requested(reportOf())
     content.stored({ type: 'blob-put', blob })
-    assert.deepEqual(pulled, ['registry 700', 'peers 1000'])
+    assert.deepEqual(pulled, ['registry 700'])
   })
 })
 

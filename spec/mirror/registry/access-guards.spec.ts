@@ -3,7 +3,6 @@ import { it } from 'node:test'
 import { unfinishedParameter } from '../../../lib/base/core/candidate.ts'
 import { secondEntryHeader, secondEntryPath } from '../../../lib/base/core/mirror-header.ts'
 import { hopHeader, parseRequest } from '../../../lib/mirror/registry/http/request.ts'
-import { defaultRegistryLimits } from '../../../lib/mirror/registry/limits.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { makeTestCluster } from '../../support/test-trust.ts'
 import { blobPath, candidateOf, fetchFrom, startPlane } from './harness.ts'
@@ -43,21 +42,16 @@ it('only a peer with a certificate can request an unfinished download', () => {
   )
 })
 
-it('containerd is not redirected for a registry with private images, because a peer could request its credentials', async () => {
+it("serves a containerd that a node of 0.14.0 has redirected here, but only from this node's own content", async () => {
   const host = '127.0.0.1'
   const credentials =
     (await makeTestCluster({ nodes: [{ name: 'node', addresses: [host] }] })).get('node') ?? assert.fail()
-  const limits = { transfer: { ...defaultRegistryLimits.transfer, mode: 'redirect' } } as const
   await using holder = await startPlane(credentials, { host })
-  await using node = await startPlane(credentials, { host, limits })
-  const path = blobPath(holder.control.local.put(Buffer.from('layer')))
-  node.control.candidates = [candidateOf(credentials, holder.endpoint)]
+  await using other = await startPlane(credentials, { host })
+  const path = `${blobPath(holder.control.local.put(Buffer.from('layer')))}&hop=1`
+  other.control.candidates = [candidateOf(credentials, holder.endpoint)]
   const headers = { 'user-agent': 'containerd/v2.1.0' }
-  for (const [isGuarded, status] of [
-    [true, 200],
-    [false, 307],
-  ] as const) {
-    node.control.guarded = isGuarded
-    assert.equal((await fetchFrom(node.endpoint, credentials, path, { headers })).status, status)
-  }
+  const statusAt = async ({ endpoint }: typeof holder) =>
+    (await fetchFrom(endpoint, credentials, path, { headers })).status
+  assert.deepEqual([await statusAt(holder), await statusAt(other)], [200, 404])
 })

@@ -69,11 +69,7 @@ describe('the source that resolves a tag that the cluster knows', () => {
     assert.equal(await setUp('hangs', 'absent').source(10_000, 3990), 'peers')
   })
 
-  for (const report of [
-    {},
-    { status: 307, source: 'redirect' },
-    { status: 200, incomplete: true },
-  ] as const) {
+  for (const report of [{}, { status: 200, incomplete: true }] as const) {
     it(`is the registry after a listed holder's ${report.status ?? 404}, until the blob is stored`, async () => {
       const { tags, source, request } = setUp('given', 'held')
       await source()

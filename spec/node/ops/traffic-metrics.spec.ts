@@ -30,7 +30,6 @@ it('counts pulls by source, and uploads by bytes and duration', async () => {
   requested(report({ method: 'HEAD' }))
   requested(report({ path: '/v2/' }))
   requested(report({ source: 'peer', local: false }))
-  requested(report({ source: 'redirect', status: 307 }))
   requested(report({ source: 'memory', local: false, path: '/v2/team/app/manifests/1' }))
   requested(report({ source: 'none', status: 404 }))
   requested(report({ fromPeer: true }))
@@ -39,7 +38,7 @@ it('counts pulls by source, and uploads by bytes and duration', async () => {
   moved('uploaded', 7)
   for (const line of [
     'starling_pulled_total{from="here"} 1',
-    'starling_pulled_total{from="neighbours"} 3',
+    'starling_pulled_total{from="neighbours"} 2',
     'starling_pulled_total{from="upstream"} 1',
     'starling_pulled_bytes_total{from="upstream"} 7',
     'starling_given_bytes_total 10',

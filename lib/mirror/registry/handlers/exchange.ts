@@ -44,8 +44,6 @@ export class Exchange {
   readonly request: RegistryRequest
   readonly headers: IncomingHttpHeaders
   readonly out: ClientResponse
-  /** The client has a loopback certificate, which peers refuse. */
-  readonly isLoopback: boolean
   source: RequestSource = 'none'
   /** The latest decision about the request. */
   reason: Reason = { code: 'pending', text: '' }
@@ -61,13 +59,7 @@ export class Exchange {
   /** Set for a new node's request: see `BootGate.admit`. */
   admit: ((exchange: Exchange, blob: BlobName) => Promise<boolean>) | undefined
 
-  constructor(
-    request: RegistryRequest,
-    headers: IncomingHttpHeaders,
-    out: ClientResponse,
-    isLoopback = false,
-  ) {
-    this.isLoopback = isLoopback
+  constructor(request: RegistryRequest, headers: IncomingHttpHeaders, out: ClientResponse) {
     this.request = request
     this.headers = headers
     this.out = out
@@ -126,7 +118,7 @@ export class Exchange {
     // Containerd also resolves a digest as a blob, but only after a 404 for the manifest.
     if (answer.failure !== undefined && (!head || target.kind === 'tag' || subject === 'blob'))
       return void this.fail({ ...failure, ...failedPull(answer.failure) })
-    // A peer can retry, but a redirected containerd must not be made to wait.
+    // A peer can retry. A containerd that a node of 0.14.0 has redirected here must not be made to wait.
     const isPeer = answer.miss === 'still-listing' && this.headers[hopHeader] === '1'
     this.fail(isPeer ? { ...failure, ...askAgain } : failure)
     return undefined

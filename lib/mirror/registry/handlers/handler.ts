@@ -98,8 +98,7 @@ export class RegistryHandler {
         ? parseBootRequest(method, url, headers, client.boot)
         : parseRequest(method, url, headers, client.ok && client.isAnonymous === true)
     const isLoopback = client.ok && client.isLoopback === true
-    const exchange =
-      client.ok && 'value' in parsed ? new Exchange(parsed.value, headers, out, isLoopback) : undefined
+    const exchange = client.ok && 'value' in parsed ? new Exchange(parsed.value, headers, out) : undefined
     let refusal: OciFailure | undefined
     if (!client.ok) refusal = refusedClient(client.reason)
     else if ('failure' in parsed) refusal = parsed.failure

@@ -8,14 +8,13 @@ import { fromSpool } from './from-spool.ts'
 import { fromStore, type StoreDeps } from './from-store.ts'
 import { type HeadDeps, headBlob } from './head-blob.ts'
 import { serveSnapshotter } from './lazy-read.ts'
-import { fromRedirect, type RedirectDeps } from './redirect-blob.ts'
 import { type DownloadDeps, fromOwnDownload } from './serve-partial-blob.ts'
 import type { BlobResponder } from './sources.ts'
 
-type BlobDeps = HeadDeps & DownloadDeps & StoreDeps & RedirectDeps & PeerDeps
+type BlobDeps = HeadDeps & DownloadDeps & StoreDeps & PeerDeps
 
 /** In order of preference. The last source always responds, if only with the 404 that sends containerd to the registry. */
-const sources: readonly BlobResponder<BlobDeps>[] = [fromStore, fromFetched, fromRedirect, fromPeers]
+const sources: readonly BlobResponder<BlobDeps>[] = [fromStore, fromFetched, fromPeers]
 
 /** `GET|HEAD /v2/<name>/blobs/<digest>` (OCI distribution specification, "Pulling blobs"). */
 export async function serveBlob(

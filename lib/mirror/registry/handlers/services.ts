@@ -33,7 +33,7 @@ export interface RegistryServices {
   readonly suspect?: (suspicion: CorruptionSuspicion) => void
   /** Downloads and verifies a complete copy of a blob whose holders disagree. */
   readonly verifiedCopy?: (digest: Digest, signal: AbortSignal) => Promise<LocalBlob | undefined>
-  readonly peers: Pick<PeerClient, 'open' | 'namedAddress' | 'slabs' | 'hasWaitingRequests'>
+  readonly peers: Pick<PeerClient, 'open' | 'slabs' | 'hasWaitingRequests'>
   readonly cache: VerifiedCache
   /** Buffers for reading local content. */
   readonly slabs: Slabs

@@ -92,11 +92,6 @@ export class PeerClient {
     return this.#pool.hasWaitingRequests
   }
 
-  /** The peer's first address that its certificate covers. Undefined before the first connection. */
-  namedAddress(peer: CandidatePeer): string | undefined {
-    return this.#identity.namedAddress(peer)
-  }
-
   /**
    * Resolves with the response headers and an unread body. Tries each address, starting with the last one that worked,
    * because an address may lead to a different machine.

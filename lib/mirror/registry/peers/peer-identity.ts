@@ -15,8 +15,6 @@ const maxPeers = 256
 export type ClientCredentials = Pick<CredentialSet, 'serverCaPem' | 'client' | 'kubeletsOnly'>
 
 interface Known {
-  /** The peer's addresses that its certificate covers. A redirected client can verify only these. */
-  readonly addresses: readonly string[]
   /** When the certificate expires. */
   readonly untilMs: number
   session: Buffer | undefined
@@ -79,12 +77,7 @@ export class PeerIdentity {
       }
       const mismatch = this.#mismatchOf(certificate, peer)
       if (mismatch !== undefined) return mismatch
-      const addresses = peer.addresses.filter((address) => certificate.checkIP(address) !== undefined)
-      this.#known.set(key, {
-        addresses,
-        untilMs: certificate.validToDate.getTime(),
-        session: undefined,
-      })
+      this.#known.set(key, { untilMs: certificate.validToDate.getTime(), session: undefined })
     }
     connection.validUntilMs = this.#known.get(key)?.untilMs ?? 0
     socket.on('session', (session) => {
@@ -109,12 +102,6 @@ export class PeerIdentity {
 
   expiryOf({ validUntilMs }: PeerConnection): string | undefined {
     return this.#clock.wallMs() > validUntilMs ? 'its certificate is expired' : undefined
-  }
-
-  /** The first address of a peer for which its certificate is valid; undefined if none was seen yet. */
-  namedAddress(peer: CandidatePeer): string | undefined {
-    const known = this.#valid(peer)
-    return peer.addresses.find((address) => known?.addresses.includes(address))
   }
 
   #valid(peer: CandidatePeer): Known | undefined {

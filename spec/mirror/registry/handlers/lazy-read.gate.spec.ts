@@ -30,7 +30,7 @@ async function startScene(lazyPulls: boolean, limits: Partial<RegistryLimits> = 
   for (const name of ['first', 'second'] as const) {
     const holder = stack.use(await startPlane(node(name), { host: hostOf(name) }))
     holder.control.local.put(layer)
-    holders.push({ ...candidateOf(node(name), holder.endpoint), lastSeenAgoMs: 0 })
+    holders.push(candidateOf(node(name), holder.endpoint))
   }
   const { control } = reader
   control.candidates = holders
@@ -53,9 +53,8 @@ test('by default a mount is declined, even for a local layer, and other ranges a
   }
 })
 
-test('with several holders, a mount and a read transfer only the requested bytes and are never redirected', async () => {
-  const transfer = { ...defaultRegistryLimits.transfer, mode: 'redirect', lazyPulls: true } as const
-  await using scene = await startScene(true, { transfer })
+test('with several holders, a mount and a read transfer only the requested bytes', async () => {
+  await using scene = await startScene(true)
   assert.deepEqual((await scene.read('0-1')).body, layer.subarray(0, 2))
   assert.deepEqual((await scene.read('1040000-1089999')).body, layer.subarray(1_040_000, 1_090_000))
   await eventually(() => scene.control.requests.length === 2)
