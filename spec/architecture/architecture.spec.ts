@@ -46,8 +46,7 @@ describe('the architecture', () => {
   })
 
   it("interprets the public configuration's split fields in one module", () => {
-    const fields =
-      /\b(?:privateMode|freshTags|currentTags|outageNamespaces)\b|\?\.evictionPercent|config\.private\b/
+    const fields = /\b(?:privateMode|currentTags|outageNamespaces)\b|\?\.evictionPercent|config\.private\b/
     assert.deepEqual(
       product.filter(({ text }) => fields.test(text)).map(({ path }) => path),
       ['config/change-effects', 'config/node-config', 'core/config', 'core/resolved-config'].map(

@@ -141,7 +141,6 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   'tags-and-digests': {
     'Manifests with external URLs are refused': ['integration/peer-responses'],
-    'With fresh, peers resolve tags only in an outage': ['integration/fresh-tags'],
   },
   imports: {
     "A peer's tag does not override an entry": ['integration/cluster-import'],

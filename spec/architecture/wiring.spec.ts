@@ -37,7 +37,6 @@ const keyOfField: Readonly<Record<string, string | undefined>> = {
   flightPatienceMs: 'flightPatience',
   disableDefaultRegistryEndpoint: 'disable-default-registry-endpoint',
   privateMode: 'private',
-  freshTags: 'resolveTags',
   currentTags: 'resolveTags',
 }
 const fieldsWithoutKey = ['registriesText', 'revision']

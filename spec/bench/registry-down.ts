@@ -20,7 +20,6 @@ async function point({ starling }: LabNode, url: string): Promise<void> {
 }
 
 const clients = ['ctr', 'kubelet'] as const
-const parts = ['current', 'fresh'] as const
 
 /** Pushes an image, and pulls it on the next node. Returns its name. */
 async function heldByPeer(lab: Lab, index: number, seed: string): Promise<string> {
@@ -42,7 +41,7 @@ async function pullSeconds({ containerd }: LabNode, how: 'ctr' | 'kubelet', name
   return round((performance.now() - startedMs) / 1000, 1)
 }
 
-async function measure(resolveTags: string, failures: readonly string[], log: (line: string) => void) {
+async function measure(failures: readonly string[], log: (line: string) => void) {
   const releases = (await containerdReleases()).filter(({ skip }) => skip === false)
   // The last namespace stays empty and stands in for the registry.
   await using network = await namespaceNetwork(releases.length + 1)
@@ -51,7 +50,7 @@ async function measure(resolveTags: string, failures: readonly string[], log: (l
     network,
     cri: true,
     releaseOf: (index) => releases[index],
-    configure: (config) => ({ ...config, resolveTags, 'disable-default-registry-endpoint': true }),
+    configure: (config) => ({ ...config, resolveTags: 'current', 'disable-default-registry-endpoint': true }),
   })
   const rows: (string | number)[][] = []
   for (const [failure, what] of failures.entries()) {
@@ -66,26 +65,22 @@ async function measure(resolveTags: string, failures: readonly string[], log: (l
       const times = []
       for (const how of clients)
         times.push(await pullSeconds(lab.node(index), how, names.get(`${index} ${how}`) ?? ''))
-      log(`${resolveTags}, ${what}, containerd ${version}: ${times.join(' s, ')} s`)
-      rows.push([resolveTags, what, version, ...times])
+      log(`${what}, containerd ${version}: ${times.join(' s, ')} s`)
+      rows.push([what, version, ...times])
     }
   }
   return rows
 }
 
-/** The duration of a pull by tag while the registry is unreachable, for the settings that check tags. */
+/** The duration of a pull by tag while the registry is unreachable. */
 export const registryDown: Benchmark = {
   name: 'registry-down',
-  title: 'A pull by tag with resolveTags: current or fresh while the registry is down',
-  parts,
+  title: 'A pull by tag while the registry is down',
   async run(log, options) {
     const failures = options.quick ? ['refuses connections'] : ['refuses connections', 'drops packets']
-    const rows: (string | number)[][] = []
-    for (const part of parts.filter((name) => options.parts?.includes(name) ?? true))
-      rows.push(...(await measure(part, failures, log)))
     return {
-      columns: ['resolveTags', 'registry failure', 'containerd', 'ctr (s)', 'kubelet (s)'],
-      rows,
+      columns: ['registry failure', 'containerd', 'ctr (s)', 'kubelet (s)'],
+      rows: await measure(failures, log),
       notes: [
         'Each figure is one pull of a 100 kB image that a peer holds. Nodes run in network namespaces.',
       ],

@@ -167,7 +167,7 @@ describe('pulls that worked before configure still work, and cleanup restores th
       }
       try {
         const text = `trust: {dir: trust/h}\ncertsDir: ${certsDir}\nregistry: {listen: "127.0.0.1:1"}\n`
-        const configs = [text, `${text}resolveTags: fresh\n`, text + stringify(installedSettings)].map(
+        const configs = [text, `${text}resolveTags: true\n`, text + stringify(installedSettings)].map(
           (yaml) => parseConfig(yaml, 'c.yaml', { hostname: 'h', folder: folder.path }),
         )
         const registries = parseRegistries('mirrors: {"r.test:5000": , "r.test:5001": }', 'r.yaml')

@@ -106,7 +106,6 @@ export function testControl(options: TestControlOptions): RegistryControl {
       parentsOf: async () => [],
       readLocal: async () => undefined,
     }),
-    upstream: { decidesTag: async () => false },
     tagSource: new TagSource({
       catalog,
       machineTags,

@@ -62,7 +62,6 @@ reloads('resolveTags', 'selects the build of a moved tag, and whether a tag work
   cases: [
     [false, { moved: 'new', inOutage: 'failed' }],
     ['current', { moved: 'new', inOutage: 'peers' }],
-    ['fresh', { moved: 'new', inOutage: 'peers' }],
     [true, { moved: 'old', inOutage: 'peers' }],
   ],
   async observe() {

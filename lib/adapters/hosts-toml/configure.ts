@@ -7,7 +7,6 @@ import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { hasBootHost, withoutBootHosts } from './boot-hosts.ts'
 import { registryUrl } from './configured-hosts.ts'
-import { withFreshTags } from './fresh-tags.ts'
 import { hasSettings, type RegistryHosts, usesReferrers, withoutReferrers } from './host-entry.ts'
 import { applyHosts } from './hosts-apply.ts'
 import { diskError, type HostsDisk, nodeHostsDisk } from './hosts-disk.ts'
@@ -213,7 +212,7 @@ export async function configureHosts(options: ConfigureOptions): Promise<Configu
   return change.result
 }
 
-/** Adds the mirror's second entry under `resolveTags: current` or `fresh`. Only a running node can keep copies of `_default` up to date. */
+/** Adds the mirror's second entry under `resolveTags: current`. Only a running node can keep copies of `_default` up to date. */
 function withSecondEntries(
   files: readonly RegistryHosts[],
   current: readonly FoundFolder[],
@@ -224,7 +223,6 @@ function withSecondEntries(
   const extend = (file: RegistryHosts) => {
     const mode = resolveTagsOf(config, file.registry)
     const defaultUrl = file.registry === '*' ? undefined : registryUrl(hostOfFolder(file.folder))
-    if (mode === 'fresh') return withFreshTags(file, mirror.url, defaultUrl)
     return mode === 'current' ? withSecondEntry(file, mirror.url, defaultUrl) : file
   }
   const extended = files.map(extend)

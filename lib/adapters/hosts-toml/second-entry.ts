@@ -18,11 +18,11 @@ const repeatTimeout = '6s'
 
 const capabilities = ['pull', 'resolve'] as const
 
-export const resolvesTags = (host: HostEntry) =>
+const resolvesTags = (host: HostEntry) =>
   host.url === undefined || capabilities.every((name) => host.capabilities?.includes(name) ?? true)
 
 /** A copy of a host that serves only pulls. */
-export function attemptAt(host: HostEntry, url: string, index: 0 | 1): HostEntry {
+function attemptAt(host: HostEntry, url: string, index: 0 | 1): HostEntry {
   return { ...host, url: url + fragments[index], capabilities }
 }
 

@@ -3,7 +3,7 @@ import { dirname, join, resolve } from 'node:path'
 import { parse } from 'smol-toml'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { rewriterOf } from '../../base/config/rewritten-names.ts'
-import { prefersRegistry, resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
@@ -65,7 +65,7 @@ export function unknownHostsProblem(
   const isAuto = resolveConfig(config).access.mode !== 'list'
   const affected = registries.filter(
     (registry) =>
-      isMirrored(plan.mirrors, registry) && (isAuto || prefersRegistry(resolveTagsOf(config, registry))),
+      isMirrored(plan.mirrors, registry) && (isAuto || resolveTagsOf(config, registry) === 'current'),
   )
   if (affected.length === 0) return undefined
   const effect = isAuto ? 'treats their images as private' : 'cannot resolve their tags in an outage'

@@ -4,17 +4,7 @@ import type { BlobName } from '../../base/core/lookup.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { requestBlob } from './blob-request.ts'
-import { classify } from './classify.ts'
-import {
-  type Availability,
-  availabilityOf,
-  type HostResponse,
-  isRefusal,
-  isServedOrRefused,
-  mayServeContainerd,
-  tryInOrder,
-} from './host-response.ts'
-import { lacksRegistry, probeRoot } from './root-request.ts'
+import { isRefusal, isServedOrRefused, mayServeContainerd, tryInOrder } from './host-response.ts'
 
 export interface BlobAccess {
   /**
@@ -44,19 +34,4 @@ export async function blobAccess(
   if (last?.status === 200) return { access: 'serves', durationMs }
   const isDenied = last !== undefined && (isRefusal(last) || mayServeContainerd(last))
   return { access: isDenied ? 'denied' : 'absent', durationMs }
-}
-
-/** @param responses of the hosts to a request for the tag, in containerd's order */
-export async function tagAvailability(
-  session: AnonymousSession,
-  responses: readonly HostResponse[],
-): Promise<Availability> {
-  // The tag's source is unknown. Containerd ranks errors in the same way: another status, then 404, then a failed connection.
-  const found = classify(responses, ({ status }) => typeof status === 'number' && status !== 404)
-  if (found.outcome !== 'outage') return { state: 'up' }
-  const last = responses.at(-1)
-  // An ingress without a route also presents its default certificate.
-  if (last?.failure === 'tls' && !(await lacksRegistry(session, { ...last.host, skipVerify: true })))
-    return availabilityOf([await probeRoot(session, last.host)])
-  return availabilityOf(found.by === undefined ? [] : [found.by])
 }

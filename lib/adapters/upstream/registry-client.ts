@@ -10,7 +10,7 @@ import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { systemClock } from '../../base/system/clock.ts'
 import { within } from '../../base/system/within.ts'
 import { AnonymousSession } from './anonymous-session.ts'
-import { type BlobAccess, blobAccess, tagAvailability } from './availability.ts'
+import { type BlobAccess, blobAccess } from './availability.ts'
 import { type BlobSample, lendBody, measureBody, requestBlob, type SampleLimits } from './blob-request.ts'
 import { classify, type OutageCause, outcomeOf } from './classify.ts'
 import type { BodyConsumer } from './connections.ts'
@@ -270,32 +270,6 @@ export class RegistryClient implements Disposable {
     if (missing.length > 0 && by.isRenamed) return { result: 'missing', withheld: missing }
     const isUncertain = outage !== undefined || (missing.length > 0 && hosts.length > 1)
     return { ...evidence, result: isUncertain ? 'inconclusive' : 'given' }
-  }
-
-  /**
-   * Finds out whether the registry can resolve a tag now. A registry that denies the request or lacks the tag is up.
-   * @param onResponse called for every response, including redirects, challenges and tokens
-   */
-  async probeTag(
-    registry: string,
-    repository: string,
-    tag: string,
-    onResponse?: () => void,
-  ): Promise<Availability> {
-    const hosts = await this.hostsOf(registry)
-    if (hosts === undefined) return { state: 'hosts-unknown' }
-    const responses = await this.#resolve(
-      registry,
-      hosts,
-      {
-        repository,
-        reference: tag,
-        needsNewToken: true,
-        onResponse,
-      },
-      isServedOrRefused,
-    )
-    return tagAvailability(this.#session, responses)
   }
 
   /** Finds out which build the registry serves under a tag. Never rejects. */

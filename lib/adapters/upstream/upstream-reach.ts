@@ -32,12 +32,10 @@ export interface UpstreamReach {
   isReachable(registry: string): Promise<boolean>
   /** Like `isReachable`, but returns undefined if the registry's hosts are unknown. */
   responds(registry: string): Promise<boolean | undefined>
-  /** Whether the tag must be left to the registry: it serves, denies or lacks the tag, or its hosts are unknown. */
-  decidesTag(registry: string, repository: string, tag: string): Promise<boolean>
   /** Requests a tag now, without a cache. Never rejects. */
   checkTag(name: TagName, options?: TagCheckOptions): Promise<TagCheck>
   /** All of these requests feed it. */
-  readonly health: Pick<RegistryHealth, 'list' | 'isDown' | 'resolved' | typeof Symbol.dispose>
+  readonly health: Pick<RegistryHealth, 'list' | 'isDown' | 'resolved' | 'recheck' | typeof Symbol.dispose>
   /** The registries that are down, with the reasons. */
   unreachable(): readonly { readonly registry: string; readonly problem: string }[]
   /** Looks for the recovery of every registry and endpoint that is failing. */
@@ -49,7 +47,7 @@ export interface UpstreamReach {
 export interface UpstreamReachOptions {
   readonly client: Pick<
     RegistryClient,
-    'probeRegistry' | 'probeTag' | 'checkTag' | 'recheckTag' | 'recheckEndpoints' | 'events'
+    'probeRegistry' | 'checkTag' | 'recheckTag' | 'recheckEndpoints' | 'events'
   >
   /**
    * The result of `isReachable` for a registry that cannot be probed because its hosts are unknown. True with containerd,
@@ -94,7 +92,6 @@ const failureOf = (error: unknown) => ({ state: 'down', problem: describeError(e
 
 export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReach {
   const { client, clock, log, metrics } = options
-  /** By registry, or by image reference. */
   const probes = createLru<string, Probe>(maxKnown)
   /** The time of the last miss for each registry and target, and of the last resulting probe for each registry. */
   const misses = createLru<string, number>(maxKnown)
@@ -125,42 +122,28 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
   }
 
   /** Concurrent callers share the running probe, and its deadline. */
-  function shared(
-    registry: string,
-    origin: Origin,
-    key: string,
-    run: (onResponse: () => void) => Promise<Availability>,
-  ) {
-    const last = probes.peek(key)
+  function probeRoot(registry: string): Promise<Availability> {
+    const last = probes.peek(registry)
     if (last !== undefined && clock.monotonicMs() < last.untilMs) return last.result
     metrics.count('starling_upstream_probes_total')
-    const waitMs = origin.name ? probeWaitMs : rootWaitMs
-    let respondedMs = Number.NEGATIVE_INFINITY
-    const finished = run(() => {
-      respondedMs = clock.monotonicMs()
-    })
+    const finished = client
+      .probeRegistry(registry)
       .catch(failureOf)
       .then((result) => {
         Object.assign(probe, { result: Promise.resolve(result), untilMs: clock.monotonicMs() + probeValidMs })
-        record(registry, result, origin)
+        record(registry, result, {})
         return result
       })
     const probe: Probe = {
-      result: within(waitMs, finished).catch(() => {
-        // Responses are still arriving, so the registry is only far away.
-        if (clock.monotonicMs() - respondedMs < waitMs / 2) return { state: 'up' } as const
+      result: within(rootWaitMs, finished).catch(() => {
         const late = { state: 'down', problem: `${registry} does not respond in time` } as const
-        record(registry, late, origin)
+        record(registry, late, {})
         return late
       }),
       untilMs: Number.POSITIVE_INFINITY,
     }
-    probes.set(key, probe)
+    probes.set(registry, probe)
     return probe.result
-  }
-
-  function probeRoot(registry: string): Promise<Availability> {
-    return shared(registry, {}, registry, () => client.probeRegistry(registry))
   }
 
   async function responds(registry: string): Promise<boolean | undefined> {
@@ -171,12 +154,6 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
   return {
     responds,
     isReachable: async (registry) => (await responds(registry)) ?? options.isReachableByDefault,
-    async decidesTag(registry, repository, tag) {
-      const probe = (onResponse: () => void) => client.probeTag(registry, repository, tag, onResponse)
-      const origin = { name: { registry, repository, tag }, watchMs }
-      const { state } = await shared(registry, origin, `${registry}/${repository}:${tag}`, probe)
-      return state === 'up' || state === 'hosts-unknown'
-    },
     async checkTag(name, how = {}) {
       const result = await client.checkTag(name, how)
       // No pull may need a hint's repository, or its registry.

@@ -44,7 +44,6 @@ const effects: Readonly<Record<keyof NodeConfig, ChangeEffect>> = {
   privateMode: 'at once',
   public: 'at once',
   resolveTags: 'at once',
-  freshTags: 'at once',
   currentTags: 'at once',
   flights: 'at once',
   disputedTags: 'at once',

@@ -26,9 +26,9 @@ export const defaultDataDir = '/var/lib/starling'
 export const defaultTagMode = 'current'
 
 /** The only string that is allowed besides true and false. */
-const orFresh = (...type: string[]): Schema => ({
+const orCurrent = (...type: string[]): Schema => ({
   if: { type },
-  else: { enum: [true, false, 'current', 'fresh'] },
+  else: { enum: [true, false, 'current'] },
 })
 
 /** A section, or the word `files` for static certificates at the default paths. */
@@ -298,12 +298,12 @@ export const configJsonSchema: Schema = {
     removeHostsAtStop: flag("With manageHosts: remove this node's entries from certsDir at shutdown", false),
     resolveTags: {
       type: ['boolean', 'string', 'object'],
-      ...orFresh('boolean', 'object'),
+      ...orCurrent('boolean', 'object'),
       description:
-        'Whether peers resolve tags: after a check at the registry (current), without one (true), only while the registry is unreachable (fresh), or never (false). Can be set per registry, with "*" for the rest',
+        'Whether peers resolve tags: after a check at the registry (current), without one (true), or never (false). Can be set per registry, with "*" for the rest',
       additionalProperties: {
         type: ['boolean', 'string'],
-        ...orFresh('boolean'),
+        ...orCurrent('boolean'),
         description: 'For this registry',
         examples: ['current'],
       },

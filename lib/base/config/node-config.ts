@@ -62,7 +62,6 @@ export function toNodeConfig(
     manageHosts: document.manageHosts,
     removeHostsAtStop: document.removeHostsAtStop,
     resolveTags: Object.fromEntries(tagRules.map(([host, resolve]) => [host, resolve !== false])),
-    freshTags: tagRules.flatMap(([host, resolve]) => (resolve === 'fresh' ? [host] : [])),
     ...(currentTags.length > 0 && { currentTags }),
     flights: document.flights,
     flightPatienceMs: milliseconds(document.flightPatience),

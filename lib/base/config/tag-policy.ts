@@ -21,11 +21,6 @@ export function resolveTagsOf(config: NodeConfig, registry: string): ResolveTags
   return tagModes.get(registry) ?? tagModes.get('*') ?? defaultTagMode
 }
 
-/** Whether peers resolve a registry's tags only if the registry cannot, so that Starling must be able to request it. */
-export function prefersRegistry(resolve: ResolveTags | undefined): boolean {
-  return resolve === 'current' || resolve === 'fresh'
-}
-
 /** Returns the rules for resolving each registry's tags. */
 export function tagRules(
   config: NodeConfig,
@@ -35,7 +30,7 @@ export function tagRules(
   const { disputedTags = 'auto' } = config
   const own = mirrorUrl(config.registry.listen)
   const hasNoFallback = (registry: string) =>
-    prefersRegistry(resolveTagsOf(config, registry)) || hosts().hasNoUpstream(registry)
+    resolveTagsOf(config, registry) === 'current' || hosts().hasNoUpstream(registry)
   return (registry) => ({
     ...originalsOf(rewritesOfMirror(plan, registry, own)),
     resolve: resolveTagsOf(config, registry),

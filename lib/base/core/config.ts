@@ -32,11 +32,8 @@ export interface TrustFiles {
 /** The kubelet's certificates and keys, the cluster's CAs and the PSK. */
 export type KubeletFiles = Omit<TrustFiles, 'identity' | 'revocations'>
 
-/**
- * With `current`, Starling checks each tag at the registry, and peers resolve imports and the tags that the registry cannot.
- * With `fresh`, the registry resolves tags, and peers do so only while it is unreachable.
- */
-export type ResolveTags = boolean | 'current' | 'fresh'
+/** With `current`, Starling checks each tag at the registry, and peers resolve imports and the tags that the registry cannot. */
+export type ResolveTags = boolean | 'current'
 
 export type DisputedTags = 'auto' | 'refuse' | 'majority'
 
@@ -219,8 +216,6 @@ export interface NodeConfig {
   readonly removeHostsAtStop?: boolean
   /** Whether peers resolve tags, by registry. `*` covers the rest. */
   readonly resolveTags?: Readonly<Record<string, boolean>>
-  /** The keys of `resolveTags` that are set to `fresh`. */
-  readonly freshTags?: readonly string[]
   /** The keys of `resolveTags` that are set to `current`. Absent if there are none. */
   readonly currentTags?: readonly string[]
   /** Whether downloads are shared, by registry. `*` covers the rest. Default true. */

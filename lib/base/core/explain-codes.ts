@@ -18,9 +18,7 @@ export const stepCodes = {
   tag: [
     'agreed',
     'majority',
-    'outage',
     'incomplete',
-    'fresh',
     'current',
     'moved',
     'unchecked',

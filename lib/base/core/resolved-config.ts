@@ -60,13 +60,9 @@ function accessOf({ private: names = [], privateMode, public: exceptions }: Node
   }
 }
 
-function tagModesOf({ resolveTags = {}, freshTags = [], currentTags = [] }: NodeConfig) {
+function tagModesOf({ resolveTags = {}, currentTags = [] }: NodeConfig) {
   const modes = new Map<string, ResolveTags>(Object.entries(resolveTags))
-  for (const [mode, keys] of [
-    ['fresh', freshTags],
-    ['current', currentTags],
-  ] as const)
-    for (const key of keys) if (key === '*' || modes.has(key)) modes.set(key, mode)
+  for (const key of currentTags) if (key === '*' || modes.has(key)) modes.set(key, 'current')
   return modes
 }
 

@@ -74,9 +74,7 @@ export function createBootLookup(options: BootLookupOptions) {
     if (resolved === undefined)
       return miss(registry, 'upstream-decides', `${registry} responds too slowly to this node`)
     if ('miss' in resolved) return resolved
-    const isFresh = query.target.kind === 'tag' && options.tagRules(registry).resolve === 'fresh'
-    const needsOutage = resolved.unchecked !== undefined || isFresh
-    return !needsOutage || (await (outage ?? isOutage(registry, query)))
+    return resolved.unchecked === undefined || (await (outage ?? isOutage(registry, query)))
       ? resolved
       : miss(
           registry,

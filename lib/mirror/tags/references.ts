@@ -1,4 +1,3 @@
-import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
 import type { CatalogService, TagName } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import {
@@ -56,8 +55,6 @@ export interface ReferencesOptions {
   readonly catalog: CatalogService
   readonly tagRules: (registry: string) => TagRules
   readonly access: RequestAccess
-  /** Used by `resolveTags: fresh`. */
-  readonly upstream: Pick<UpstreamReach, 'decidesTag'>
   readonly tags: Pick<TagServices, 'builds' | 'namespaces' | 'pullFailed' | 'served'> & {
     readonly resolver: Pick<TagResolver, 'begin' | 'record'>
     readonly attempts?: Pick<PullAttempts, 'refusalOf'>
@@ -114,8 +111,7 @@ export function createReferences(options: ReferencesOptions) {
       const name = { registry, repository: pulledRepository(registry, target.repository), tag }
       if (resolved === undefined) return void options.tags.served?.declined(name)
       const { digest, unchecked } = resolved
-      const isFresh = target.kind === 'tag' && options.tagRules(registry).resolve === 'fresh'
-      const by = unchecked !== undefined || isFresh ? 'fallback' : 'rule'
+      const by = unchecked === undefined ? 'rule' : 'fallback'
       options.tags.served?.resolved(name, digest, granted ? 'record' : by)
     }
 
@@ -187,9 +183,7 @@ export function createReferences(options: ReferencesOptions) {
     return { name, ...resolver.begin(name, query) }
   }
 
-  /**
-   * Returns a miss if the registry must handle the request: to authorize a private image, or to resolve a fresh tag.
-   */
+  /** Returns a miss if the registry must handle the request: to authorize a private image, or to resolve a tag for `starling spread`. */
   async function leftToUpstream(
     registry: string,
     query: LookupQuery,
@@ -197,30 +191,13 @@ export function createReferences(options: ReferencesOptions) {
   ): Promise<Miss | undefined> {
     const { target, fromPeer, fromStarling = false } = query
     const isLocalTag = target.kind === 'tag' && !fromPeer && !fromStarling
-    // Both checks may wait for the registry, so they run concurrently.
-    const isFresh = isLocalTag ? registryDecidesFreshTag(registry, target.repository, target.tag) : false
     const reference = target.kind === 'tag' ? target.tag : target.digest
     const name = () => ({ registry, repository: pulledRepository(registry, target.repository), reference })
     const hasJustRefused = query.head && query.entry && options.tags.attempts?.refusalOf(name())
     const refusal = await access.refusal(registry, query, only, Boolean(hasJustRefused))
     if (refusal !== undefined) return miss(registry, 'private', refusal)
-    if (!isLocalTag) return undefined
-    if (isBypassed(registry, target.repository, target.tag)) {
-      return miss(registry, 'upstream-decides', `starling spread is resolving this tag at ${registry}`)
-    }
-    if (!(await isFresh)) return undefined
-    const detail = `${registry} resolves its tags unless it is known to be down: resolveTags is fresh`
-    return miss(registry, 'upstream-decides', detail)
-  }
-
-  /** With `resolveTags: fresh`, the cluster resolves a tag only if the registry cannot. */
-  async function registryDecidesFreshTag(registry: string, asked: string, tag: string): Promise<boolean> {
-    if (options.tagRules(registry).resolve !== 'fresh') return false
-    const repository = soleOriginal(registry, asked)
-    if (repository === undefined) return true
-    // Other rules decline such a tag in an outage too, so a request would only delay the pull.
-    if (access.isListed({ registry, repository }) || !filter.offers(registry, repository, tag)) return false
-    return options.upstream.decidesTag(registry, repository, tag)
+    if (!isLocalTag || !isBypassed(registry, target.repository, target.tag)) return undefined
+    return miss(registry, 'upstream-decides', `starling spread is resolving this tag at ${registry}`)
   }
 
   async function findTag(
@@ -259,8 +236,7 @@ export function createReferences(options: ReferencesOptions) {
     if (fromPeer) return served(name, builds.announced(name))
     if (current === undefined) {
       const chosen = served(name, await builds.choose(name, { platform }))
-      // With `fresh`, this point is reached only during an outage of the registry.
-      return fromStarling || rules.resolve === 'fresh' ? chosen : ifServable(chosen)
+      return fromStarling ? chosen : ifServable(chosen)
     }
     const decision = await current.decide()
     resolver.record(name, entry, decision)

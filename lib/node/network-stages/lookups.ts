@@ -37,7 +37,6 @@ export async function createLookupServices(
   const control = createRegistryControl(
     complete(carrierHooks(options.carriers, imageAccess.requests, [tagSource, options.observer]), {
       bypassedTags,
-      upstream: options.upstream,
       quarantine,
       flights,
       catalog,

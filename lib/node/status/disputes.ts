@@ -1,4 +1,3 @@
-import { prefersRegistry } from '../../base/config/tag-policy.ts'
 import type { CatalogService, CatalogTag } from '../../base/core/cluster.ts'
 import type { SettingsSet } from '../../base/core/settings.ts'
 import { someOf } from '../../base/core/some-of.ts'
@@ -20,8 +19,8 @@ export function disputeLines(
   { catalog, membership, machineTags }: DisputeSources,
   settings: SettingsSet,
 ): string[] {
-  // With `current` or `fresh`, nodes are expected to differ until each has pulled the moved tag.
-  const isSettled = (registry: string) => prefersRegistry(settings.tagRules?.(registry).resolve)
+  // With `current`, nodes are expected to differ until each has pulled the moved tag.
+  const isSettled = (registry: string) => settings.tagRules?.(registry).resolve === 'current'
   let disputed = catalog
     .summaries()
     .filter(({ registry }) => !isSettled(registry))

@@ -7,12 +7,8 @@ import type { StatusSources } from './status-sources.ts'
 const recheckMs = 1_000
 
 /** A recorded failure may be a minute old. A registry that has recovered responds well within the wait. */
-export async function recheckOutage(
-  { registry, repository, tag = 'latest', digest }: Reference,
-  { upstream }: StatusSources,
-) {
-  if (upstream.unreachable().some((known) => known.registry === registry))
-    await within(recheckMs, upstream.decidesTag(registry, repository, digest ?? tag)).catch(() => {})
+export async function recheckOutage({ registry }: Reference, { upstream }: StatusSources) {
+  await within(recheckMs, upstream.health.recheck(registry)).catch(() => {})
 }
 
 /** Explains whether containerd can fall back to the registry. */

@@ -61,7 +61,6 @@ interface PullPlan extends Conclusion {
 const resolvedByPeers: readonly (StepCode | undefined)[] = [
   'agreed',
   'majority',
-  'outage',
   'incomplete',
   'current',
   'unchecked',

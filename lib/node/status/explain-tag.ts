@@ -100,15 +100,12 @@ export async function explainCurrentTag(
     : result('warning', 'unchecked', `peers resolve ${name} to ${digest}; ${detail}`, digest)
 }
 
-/**
- * Explains whether peers or the registry resolve the tag.
- * `hasFallback` means that containerd has a host after the mirror, and that it is not known to be unreachable.
- */
+/** Explains whether peers or the registry resolve the tag. */
 export function explainTag(
   reference: Reference,
   found: WhereView,
   { settings, mirror }: StatusSources,
-  { isComplete, hasFallback }: { isComplete: boolean; hasFallback: boolean },
+  isComplete: boolean,
 ): Step | undefined {
   const { registry, repository, tag = 'latest' } = reference
   const network = mirror.network()
@@ -131,21 +128,6 @@ export function explainTag(
   if (resolve === false)
     return stepOf('warning', 'excluded', `the registry resolves ${name}: resolveTags is off for ${registry}`)
   const { found: known, digest: chosen } = network.tags.builds.known({ registry, repository, tag })
-  if (resolve === 'fresh' && !hasFallback && known.state === 'agreed') {
-    return stepOf(
-      'warning',
-      'outage',
-      `${registry} cannot be reached now, so peers resolve ${name}: ${known.digest}`,
-    )
-  }
-  if (resolve === 'fresh' && hasFallback) {
-    const else_ = known.state === 'agreed' ? `; during an outage, peers resolve it to ${known.digest}` : ''
-    return stepOf(
-      'good',
-      'fresh',
-      `the registry resolves ${name} while it is reachable: resolveTags is fresh${else_}`,
-    )
-  }
   if (known.state === 'agreed' && !isComplete) {
     const text = `the cluster lacks parts of ${name}, so peers resolve it to ${known.digest} only if the registry cannot`
     return stepOf('warning', 'incomplete', text)

@@ -82,9 +82,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     // No hosts.toml is expected for a registry that is not mirrored.
     rule?.code === 'not-mirrored' && !hosts?.asksMirror ? undefined : hosts?.step,
     ruleWithBasis,
-    isOpenTag
-      ? (current?.step ?? explainTag(reference, found, sources, { isComplete, hasFallback }))
-      : undefined,
+    isOpenTag ? (current?.step ?? explainTag(reference, found, sources, isComplete)) : undefined,
     content.length > 0 ? contentStep(content) : undefined,
     ...orderedSteps(reference, digest, sources.fetching()),
     isLocated ? orderStep(holdingRegistry(registry, wanted, network, sources), wanted, network) : undefined,

@@ -39,7 +39,7 @@ export interface StatusSources extends ContainerdSources {
   readonly isSelfRevoked: () => boolean
   readonly disks: Pick<DiskWatch, 'diskSpaces'>
   readonly cpu: Pick<CpuWatch, 'problem'>
-  readonly upstream: Pick<UpstreamReach, 'unreachable' | 'health' | 'decidesTag'>
+  readonly upstream: Pick<UpstreamReach, 'unreachable' | 'health'>
   readonly registryClient: Pick<
     RegistryClient,
     'requestManifest' | 'probeImage' | 'registriesWithUnknownHosts' | 'silentEndpoints'

@@ -1,6 +1,6 @@
 import { unknownHostsProblem } from '../../adapters/hosts-toml/upstream-hosts.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
-import { prefersRegistry, resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
@@ -12,10 +12,10 @@ import { openRegistryClient } from './registry-client.ts'
 const maxRegistries = 16
 const what = 'tags'
 
-/** Checks the `resolveTags` entries, and whether the registries set to `current` or `fresh` are reachable. */
+/** Checks the `resolveTags` entries, and whether the registries set to `current` are reachable. */
 export async function tagLines(config: NodeConfig, registries: RegistriesPlan): Promise<CheckLine[]> {
   const { names, wildcard } = registries.mirrors
-  const checked = names.filter((name) => prefersRegistry(resolveTagsOf(config, name)))
+  const checked = names.filter((name) => resolveTagsOf(config, name) === 'current')
   const unknown = [...resolveConfig(config).tagModes.keys()].filter(
     (name) => name !== '*' && !isMirrored(registries.mirrors, name),
   )
@@ -30,32 +30,19 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
   await forEachBounded(checked.slice(0, maxRegistries), maxRegistries, async (registry) => {
     const result = await client.probeRegistry(registry)
     if (result.state === 'hosts-unknown') return
-    // `current` also suits an air gap, whose registries are absent or never respond.
-    if (result.state !== 'up' && resolveTagsOf(config, registry) === 'current') {
-      const why = result.state === 'down' ? result.problem : 'containerd has no upstream endpoint'
-      lines.push({ what, ...ok(`${registry}: peers resolve tags without a check: ${why}`) })
-      return
-    }
-    if (result.state === 'no-upstream') {
-      const detail = `${registry}: peers resolve tags, because containerd has no upstream endpoint; resolveTags: fresh has no effect`
-      lines.push({ what, ...warning('CONFIG_INEFFECTIVE', detail) })
-      return
-    }
-    lines.push({
-      what,
-      ...(result.state !== 'down'
-        ? ok(`${registry} resolves tags, and peers take over while it is unreachable`)
-        : warning(
-            'REGISTRY_UNREACHABLE',
-            `${registry} cannot be reached from here, so peers resolve its tags: ${result.problem}`,
-          )),
-    })
+    // An air gap's registries are absent or never respond, so that is no fault.
+    const why = result.state === 'down' ? result.problem : 'containerd has no upstream endpoint'
+    const detail =
+      result.state === 'up'
+        ? `${registry} resolves tags, and peers take over while it is unreachable`
+        : `${registry}: peers resolve tags without a check: ${why}`
+    lines.push({ what, ...ok(detail) })
   })
   // With `private: auto`, private-check.ts reports the registries with unknown hosts.
   const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
   if (unknownHosts !== undefined && resolveConfig(config).access.mode === 'list')
     lines.push({ what, ...warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts) })
-  if (wildcard && prefersRegistry(resolveTagsOf(config, '*'))) {
+  if (wildcard && resolveTagsOf(config, '*') === 'current') {
     lines.push({
       what,
       ...ok('every other registry resolves its tags, and peers take over while it is unreachable'),

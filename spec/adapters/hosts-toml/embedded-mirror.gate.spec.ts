@@ -137,6 +137,9 @@ describe("a working line of K3s's hosts.toml", () => {
     assert.match(notes.join(), /^warning: .*r\.test/)
   })
 
-  it('follows Starling with resolveTags: fresh if it is the embedded mirror of a blocked registry', async () =>
-    assert.deepEqual((await configured(embeddedTable(), '', 'resolveTags: fresh')).route, [mirror, embedded]))
+  it('follows Starling with resolveTags: current if it is the embedded mirror of a blocked registry', async () =>
+    assert.deepEqual((await configured(embeddedTable(), '', 'resolveTags: current')).route, [
+      mirror,
+      embedded,
+    ]))
 })

@@ -45,7 +45,7 @@ describe('registries that share a hosts.toml through symbolic links', () => {
   const modes = [
     ['', ''],
     [current, ''],
-    ['resolveTags: fresh', ''],
+    ['resolveTags: true', ''],
     [current, 'rancher/k3s/agent/etc/containerd/certs.d'],
   ]
   for (const [name, files, listed, unmirrored = []] of cases)

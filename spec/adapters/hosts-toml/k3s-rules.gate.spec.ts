@@ -83,10 +83,16 @@ describe('the certs.d of K3s', () => {
     assert.deepEqual(await route(certsDir), [mirror, cache])
   })
 
-  it('keeps the registry disabled with resolveTags: fresh', async () => {
+  it('keeps the registry disabled with resolveTags: current', async () => {
     const certsDir = await lab.lay({ 'r.test/hosts.toml': headerOf('k3s') + endpoints(cache) })
-    await lab.configure(certsDir, wildcard, 'resolveTags: fresh')
-    assert.deepEqual(await route(certsDir), [mirror, `${cache}#attempt-1`, `${mirror}/last`, cache])
+    await lab.configure(certsDir, wildcard, 'resolveTags: current')
+    assert.deepEqual(await route(certsDir), [
+      mirror,
+      `${cache}#attempt-1`,
+      `${cache}#attempt-2`,
+      `${mirror}/after`,
+      cache,
+    ])
   })
 
   it('accepts a directory that another Starling process has created since planning', async () => {

@@ -11,7 +11,7 @@ after(() => lab[Symbol.asyncDispose]())
 it('the mirror has no resolve capability for a private registry', async () => {
   const certsDir = await lab.lay({})
   const registries = 'mirrors: {r.test: {endpoint: [e.test]}, docker.io: }'
-  const config = 'private: [r.test, docker.io/mycompany]\nresolveTags: fresh\n'
+  const config = 'private: [r.test, docker.io/mycompany]\nresolveTags: current\n'
   const { read } = await lab.configure(certsDir, registries, config)
   const { host } = (await read('r.test')) as { host: Record<string, { capabilities: string[] }> }
   assert.deepEqual(
@@ -22,7 +22,7 @@ it('the mirror has no resolve capability for a private registry', async () => {
     ],
   )
   const hub = (await read('docker.io')) as { host: object }
-  assert.ok(`${mirror}/last` in hub.host, 'of Docker Hub only a part is private')
+  assert.ok(`${mirror}/after` in hub.host, 'of Docker Hub only a part is private')
 })
 
 it('the mirror resolves the tags of a private registry in which public makes an exception', async () => {

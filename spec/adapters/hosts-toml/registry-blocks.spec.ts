@@ -66,7 +66,7 @@ describe("a block in Starling's settings", () => {
     ['mirrors: {other.test: }', listed, 'r.test'],
     [all, 'blockedRegistries: ["*"]', '*'],
     ['mirrors: {r.test: }', copied, 'r.test'],
-    ['mirrors: {r.test: }', `${copied}\nresolveTags: fresh`, 'r.test'],
+    ['mirrors: {r.test: }', `${copied}\nresolveTags: current`, 'r.test'],
   ] as const)
     it(`outlasts the embedded mirror and the pod, and is reported: ${registries}, ${settings.split('\n')}`, async () => {
       const { state, config, certsDir } = await nodeAfter(turnedOff, registries, settings)
@@ -85,7 +85,7 @@ describe("a block in Starling's settings", () => {
           (await nodeAfter([{ 'r.test': text }], 'mirrors: {r.test: }', settings)).state[1],
           [],
         )
-    assert.deepEqual((await nodeAfter([{}], 'mirrors: {r.test: }', 'resolveTags: fresh')).state[1], [])
+    assert.deepEqual((await nodeAfter([{}], 'mirrors: {r.test: }', 'resolveTags: current')).state[1], [])
   })
 
   it('leaves other registries open, and keeps the endpoints of "*"', async () => {

@@ -17,7 +17,7 @@ import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
 import { mirrorOnlyHeader } from '../../../lib/base/core/mirror-header.ts'
 import { initTrust } from '../../../lib/cluster/trust/init.ts'
 import { runOrFail } from '../../support/processes.ts'
-import { release0100, releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { lastRelease, release0100, releasedBin, skipWithoutReleased } from '../../support/released.ts'
 import { quietPorts } from '../../support/store-testing.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { tree } from './certs-lab.ts'
@@ -59,10 +59,10 @@ async function setUp(t: TestContext, yaml: string, settings = {}, dir = 'agent/e
         await writeFile(join(certsDir, folder, 'hosts.toml'), text)
       }
     },
-    async configureWith(release: string) {
+    async configureWith(release: string, changes: object = {}) {
       const [configFile, registries] = [join(temp.path, 'config.yaml'), join(temp.path, 'registries.yaml')]
       await writeFile(registries, yaml)
-      await writeFile(configFile, JSON.stringify({ ...document, registries }))
+      await writeFile(configFile, JSON.stringify({ ...document, ...changes, registries }))
       await runOrFail(process.execPath, [await releasedBin(release), 'configure', '--config', configFile])
     },
     order: async (folder: string) => contactedHosts(await read(folder), 'fork'),
@@ -217,22 +217,21 @@ const operatorFiles = {
   'blocked.test': `${headerOf('k3s')}[host."https://cache.test/v2"]\n`,
 }
 
-for (const resolveTags of ['current', 'fresh'])
-  it(`resolveTags: ${resolveTags} changes no server, and leaves pushes and logins to it`, async (t) => {
-    const { config, configure, lay, read } = await setUp(t, mirrors, { resolveTags }, 'certs.d')
-    await lay(operatorFiles)
-    const { written } = await configure({ config: { ...config, currentTags: [], freshTags: [] } })
-    const servers = () => Promise.all(written.map(async (folder) => ({ ...(await read(folder)), host: {} })))
-    const before = await servers()
-    await configure()
-    assert.deepEqual(await servers(), before)
-    const hub = await read('docker.io')
-    assert.equal(hub.server, '')
-    for (const [url, { capabilities, header = {} }] of Object.entries(hub.host)) {
-      assert.ok(Array.isArray(capabilities) && !capabilities.includes('push'), url)
-      assert.equal(mirrorOnlyHeader in Object(header), url.startsWith(mirror), url)
-    }
-  })
+it('the second entry changes no server, and leaves pushes and logins to it', async (t) => {
+  const { config, configure, lay, read } = await setUp(t, mirrors, {}, 'certs.d')
+  await lay(operatorFiles)
+  const { written } = await configure({ config: { ...config, currentTags: [] } })
+  const servers = () => Promise.all(written.map(async (folder) => ({ ...(await read(folder)), host: {} })))
+  const before = await servers()
+  await configure()
+  assert.deepEqual(await servers(), before)
+  const hub = await read('docker.io')
+  assert.equal(hub.server, '')
+  for (const [url, { capabilities, header = {} }] of Object.entries(hub.host)) {
+    assert.ok(Array.isArray(capabilities) && !capabilities.includes('push'), url)
+    assert.equal(mirrorOnlyHeader in Object(header), url.startsWith(mirror), url)
+  }
+})
 
 for (const [dir, files] of [
   ['certs.d', operatorFiles],
@@ -242,12 +241,7 @@ for (const [dir, files] of [
     skip: skipWithoutReleased(release0100),
   }, async (t) => {
     const resolveTags = { '*': 'current', 'port.test:5000': 'fresh' }
-    const { certsDir, configure, configureWith, lay, read, upstream } = await setUp(
-      t,
-      mirrors,
-      { resolveTags },
-      dir,
-    )
+    const { certsDir, configure, configureWith, lay, read, upstream } = await setUp(t, mirrors, {}, dir)
     await lay(files)
     const original = await tree(certsDir)
     // The release's command rewrites an existing copy of `_default`, but only its node would create one.
@@ -259,13 +253,35 @@ for (const [dir, files] of [
     const names = [...Object.keys(operatorFiles), 'docker.io', 'port.test:5000', 'copy.test']
     const [wanted, endpoints] = [await texts(), await Promise.all(names.map(upstream))]
 
-    await configureWith(release0100)
+    await configureWith(release0100, { resolveTags })
     for (const name of names) assert.ok((await read(name)).server.startsWith(mirror), name)
     assert.deepEqual(await Promise.all(names.map(upstream)), endpoints)
     assert.deepEqual((await configure()).refused, [])
     assert.deepEqual(await texts(), wanted)
 
-    await configureWith(release0100)
+    await configureWith(release0100, { resolveTags })
     await cleanupHosts({ certsDir })
     assert.deepEqual(await tree(certsDir), original)
   })
+
+it('takes over and cleans up the files that 0.14.0 wrote for resolveTags: fresh', {
+  skip: skipWithoutReleased(),
+}, async (t) => {
+  const { certsDir, configure, configureWith, lay, order, upstream } = await setUp(t, mirrors, {}, 'certs.d')
+  await lay(operatorFiles)
+  const original = await tree(certsDir)
+  const { written } = await configure()
+  const names = [...Object.keys(operatorFiles), 'docker.io', 'port.test:5000']
+  const routes = () => Promise.all(written.map(order))
+  const [wanted, endpoints] = [await routes(), await Promise.all(names.map(upstream))]
+
+  await configureWith(lastRelease, { resolveTags: 'fresh' })
+  assert.ok((await order('docker.io')).includes(`${mirror}/last`))
+  assert.deepEqual(await Promise.all(names.map(upstream)), endpoints)
+  assert.deepEqual((await configure()).refused, [])
+  assert.deepEqual(await routes(), wanted)
+
+  await configureWith(lastRelease, { resolveTags: 'fresh' })
+  await cleanupHosts({ certsDir })
+  assert.deepEqual(await tree(certsDir), original)
+})

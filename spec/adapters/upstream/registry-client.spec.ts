@@ -219,45 +219,15 @@ describe('anonymous requests to a registry', () => {
     let hosts: UpstreamHost[] | undefined
     using client = new RegistryClient(async () => hosts)
     assert.equal(await client.probeAccess('a.test', 'open/app', '1'), 'hosts-unknown')
-    assert.equal((await client.probeTag('a.test', 'open/app', '1')).state, 'hosts-unknown')
+    assert.equal(
+      (await client.checkTag({ registry: 'a.test', repository: 'open/app', tag: '1' })).state,
+      'undecided',
+    )
     assert.deepEqual(client.registriesWithUnknownHosts(), ['a.test'])
     hosts = [host()]
     await eventually(() => client.registriesWithUnknownHosts().length === 0)
     assert.deepEqual(seen, [])
   })
-
-  for (const [state, ...rows] of [
-    [
-      'up',
-      'open',
-      'token',
-      'basic',
-      'forbidden',
-      'none',
-      'failing open',
-      'down open',
-      'failing basic',
-      'none down',
-    ],
-    [
-      'down',
-      'failing',
-      'busy',
-      'down',
-      'token-broken',
-      'token-down',
-      'none failing',
-      'busy none',
-      'failing down',
-    ],
-  ]) {
-    it(`finds a registry ${state} for a tag if its hosts are: ${rows.join(', ')}`, async () => {
-      for (const row of rows) {
-        using client = clientOf(...row.split(' ').map(hostOf))
-        assert.equal((await client.probeTag('a.test', 'app', '1')).state, state, row)
-      }
-    })
-  }
 
   it('reuses the connection and the token, except to test for an outage', async () => {
     using client = clientOf(host())
@@ -267,7 +237,7 @@ describe('anonymous requests to a registry', () => {
     for (const reference of ['1', digestOf('app'), '1'])
       await client.probeAccess('a.test', 'token/app', reference)
     assert.deepEqual([seen.length, connections], [5, 1])
-    await client.probeTag('a.test', 'token/app', '1')
+    await client.checkTag({ registry: 'a.test', repository: 'token/app', tag: '1' })
     assert.equal(seen.at(-2)?.url.pathname, '/token')
     servers[0]?.off('connection', count)
   })
@@ -290,11 +260,11 @@ describe('anonymous requests to a registry', () => {
   it('takes a 404 for an outage only if the API root responds 404 too', async () => {
     for (const [path, result, state] of [
       ['/ingress/v2', 'unknown', 'down'],
-      ['/v2/project', 'missing', 'up'],
+      ['/v2/project', 'missing', 'missing'],
     ]) {
       using client = clientOf({ url: `${front}${path}` })
       assert.equal(await client.probeAccess('a.test', 'app', '1'), result)
-      assert.equal((await client.probeTag('a.test', 'app', '1')).state, state)
+      assert.equal((await client.checkTag({ registry: 'a.test', repository: 'app', tag: '1' })).state, state)
     }
   })
 

@@ -76,7 +76,10 @@ describe('requests to a TLS registry with tokens', { concurrency: true }, () => 
     using client = new RegistryClient(async () => [{ url: first.url }, { url: second.url, ca: [ca] }])
     assert.equal(await client.probeAccess('r.test', 'app', '1'), 'unknown')
     assert.deepEqual([client.hasResponded('r.test'), first.seen.requests], [true, 0])
-    assert.equal((await client.probeTag('r.test', 'app', '1')).state, 'up')
+    assert.equal(
+      (await client.checkTag({ registry: 'r.test', repository: 'app', tag: '1' })).state,
+      'undecided',
+    )
     assert.equal(second.seen.connections, 0)
   })
 })

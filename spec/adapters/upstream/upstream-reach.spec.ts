@@ -4,7 +4,6 @@ import { describe, it } from 'node:test'
 import type { Availability } from '../../../lib/adapters/upstream/host-response.ts'
 import {
   createUpstreamReach,
-  probeWaitMs,
   type UpstreamReachOptions,
 } from '../../../lib/adapters/upstream/upstream-reach.ts'
 import { eventually } from '../../support/eventually.ts'
@@ -26,7 +25,6 @@ describe('upstream reachability', () => {
     const reach = createUpstreamReach({
       client: {
         probeRegistry: probe,
-        probeTag: (registry, repository, tag) => probe(`${registry}/${repository}:${tag}`),
         events: new EventEmitter(),
         recheckEndpoints() {},
         recheckTag: () => new Promise(() => {}),
@@ -68,47 +66,20 @@ describe('upstream reachability', () => {
     assert.equal(reach.health.list()[0]?.state, 'up')
   })
 
-  it('judges a tag by its own request, and reports its failure although the API root responds', async () => {
-    const { reach, answers, pass } = setUp({ 'a.io': undefined, 'a.io/app:1': '503' })
-    assert.deepEqual(
-      [await reach.decidesTag('a.io', 'app', '1'), await reach.isReachable('a.io')],
-      [false, true],
-    )
-    assert.deepEqual(reach.unreachable(), [{ registry: 'a.io', problem: '503' }])
-    answers['a.io/app:1'] = undefined
-    pass(2_000)
-    assert.deepEqual([await reach.decidesTag('a.io', 'app', '1'), reach.unreachable()], [true, []])
-  })
+  const name = { registry: 'a.io', repository: 'app', tag: '1' }
+  const checkTag = async () => ({ state: 'down', problem: '503' }) as const
 
-  it('when the wait ends, tells a distant registry from one that has stopped responding', async (context) => {
-    context.mock.timers.enable({ apis: ['setTimeout'] })
-    for (const [respondsAtMs, decides] of [
-      [100, false],
-      [3_000, true],
-    ] as const) {
-      let respond = () => {}
-      const { reach, pass } = setUp(
-        {},
-        {
-          probeTag: (_registry, _repository, _tag, onResponse = respond) =>
-            new Promise(() => {
-              respond = onResponse
-            }),
-        },
-      )
-      const result = reach.decidesTag('a.io', 'app', '1')
-      pass(respondsAtMs)
-      respond()
-      pass(probeWaitMs - respondsAtMs)
-      context.mock.timers.tick(probeWaitMs)
-      assert.equal(await result, decides)
-    }
+  it("reports a tag's failure although the API root responds", async () => {
+    const { reach } = setUp({ 'a.io': undefined }, { checkTag })
+    await reach.checkTag(name)
+    assert.equal(await reach.isReachable('a.io'), true)
+    assert.deepEqual(reach.unreachable(), [{ registry: 'a.io', problem: '503' }])
   })
 
   it('ends the outage of one repository when the registry serves another', async () => {
     const events: UpstreamReachOptions['client']['events'] = new EventEmitter()
-    const { reach } = setUp({ 'a.io/app:1': '500' }, { events })
-    await reach.decidesTag('a.io', 'app', '1')
+    const { reach } = setUp({}, { events, checkTag })
+    await reach.checkTag(name)
     for (const isServed of [false, true]) {
       events.emit('response', 'a.io', isServed)
       assert.equal(reach.unreachable().length, isServed ? 0 : 1)
@@ -129,15 +100,10 @@ describe('upstream reachability', () => {
 
   it('never takes unknown hosts for an outage', async () => {
     const unknown = async () => ({ state: 'hosts-unknown' }) as const
-    const { reach } = setUp({}, { probeRegistry: unknown, probeTag: unknown })
+    const { reach } = setUp({}, { probeRegistry: unknown })
     assert.deepEqual(
-      [
-        await reach.isReachable('a.io'),
-        await reach.decidesTag('a.io', 'app', '1'),
-        await reach.responds('a.io'),
-        reach.unreachable(),
-      ],
-      [true, true, undefined, []],
+      [await reach.isReachable('a.io'), await reach.responds('a.io'), reach.unreachable()],
+      [true, undefined, []],
     )
   })
 

@@ -98,7 +98,7 @@ const documents = some<ConfigDocument>({
   manageHosts: fc.boolean(),
   removeHostsAtStop: fc.boolean(),
   private: fc.constantFrom('auto', 'a.io', ['docker.io/me', 'https://B.io:5000/'], []),
-  resolveTags: byRegistry(fc.constantFrom(true, false, 'fresh' as const)),
+  resolveTags: byRegistry(fc.constantFrom(true, false, 'current' as const)),
   flights: byRegistry(fc.boolean()),
   flightPatience: duration(500, 20_000),
   disputedTags: fc.constantFrom('auto' as const, 'refuse', 'majority'),

@@ -66,10 +66,14 @@ describe('tag resolution by peers', () => {
   for (const [config, message] of [
     [
       'resolveTags: yes',
-      'c.yaml:1:14: resolveTags must be true, false, current or fresh, not "yes"; use one of these',
+      'c.yaml:1:14: resolveTags must be true, false or current, not "yes"; use one of these',
     ],
     [
-      'resolveTags: {ghcr.io/team: fresh}',
+      'resolveTags: fresh',
+      'c.yaml:1:14: the value fresh of resolveTags has been removed; use current instead',
+    ],
+    [
+      'resolveTags: {ghcr.io/team: false}',
       'c.yaml:1:29: "ghcr.io/team" is not a registry host; write ghcr.io, without scheme and path, or "*" for all',
     ],
   ] as const) {

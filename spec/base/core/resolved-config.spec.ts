@@ -28,7 +28,7 @@ it('resolves each access setting, and announces it with the hash of earlier rele
 })
 
 it('has one tag mode for each configured registry', () => {
-  const resolveTags = { '*': 'current', 'a.test': 'fresh', 'b.test': false, 'c.test': true }
+  const resolveTags = { '*': 'current', 'a.test': 'current', 'b.test': false, 'c.test': true }
   assert.deepEqual(Object.fromEntries(resolveConfig(configWith({ resolveTags })).tagModes), resolveTags)
 })
 

@@ -23,7 +23,6 @@ const lost = fakeDigest('lost')
 function setUp(
   inQuarantine: readonly string[] = [],
   tagRules?: (registry: string) => TagRules,
-  isReachable?: (registry: string) => Promise<boolean>,
   isListing = false,
   mirrors = { names: ['docker.io', 'quay.io'], wildcard: false },
 ) {
@@ -57,7 +56,6 @@ function setUp(
     membership,
     mirrors: () => mirrors,
     ...(tagRules === undefined ? {} : { tagRules }),
-    ...(isReachable === undefined ? {} : { upstream: { decidesTag: isReachable } }),
     selector: testSelector({
       catalog,
       membership,
@@ -126,7 +124,7 @@ describe('registry control', () => {
     ['a peer requests content that is not local', byDigest(there, 'docker.io', true), 'not-local'],
   ]
   it('reports still-listing to a peer for unknown content during the initial store listing', async () => {
-    const { control } = setUp([], undefined, undefined, true)
+    const { control } = setUp([], undefined, true)
     const answer = await control.lookup(byDigest(there, 'docker.io', true))
     assert.equal(!answer.found && answer.miss, 'still-listing')
     assert.ok((await control.lookup(byDigest(here, 'docker.io', true))).found)
@@ -140,28 +138,6 @@ describe('registry control', () => {
       assert.match(answer.detail, /\S/)
     })
   }
-
-  it('with resolveTags: fresh, leaves tags to the registry while it is reachable', async () => {
-    const asked: string[] = []
-    let reachable = true
-    const { control } = setUp(
-      [],
-      (registry) => ({ resolve: registry === 'docker.io' ? 'fresh' : true, disputed: 'majority' }),
-      async (registry) => {
-        asked.push(registry)
-        return reachable
-      },
-    )
-    const one = byTag('library/one', '1')
-    const left = await control.lookup(one)
-    assert.deepEqual([!left.found && left.miss, asked], ['upstream-decides', ['docker.io']])
-    assert.ok((await control.lookup(byDigest(there))).found)
-    assert.ok((await control.lookup({ ...one, fromStarling: true })).found)
-    const other = await control.lookup(byTag('both/both', '2', 'quay.io'))
-    assert.deepEqual([!other.found && other.miss, asked.length], ['unknown-tag', 1])
-    reachable = false
-    assert.ok((await control.lookup(one)).found)
-  })
 
   it('resolves a tag by its K3s-rewritten name, and by its original name for a Starling command', async () => {
     const rewritten = (asked: string) => (asked.startsWith('hub/') ? [asked.slice(4)] : [])
@@ -209,7 +185,7 @@ describe('registry control', () => {
     [['docker.io'], true, 'ambiguous-registry'],
   ] as const) {
     it(`resolves a tag without ns only if one registry is mirrored: ${names}${wildcard ? ',*' : ''}`, async () => {
-      const { control } = setUp([], undefined, undefined, false, { names: [...names], wildcard })
+      const { control } = setUp([], undefined, false, { names: [...names], wildcard })
       const answer = await control.lookup({ ...byTag('library/one', '1'), registry: undefined })
       assert.equal(answer.found ? answer.digest : answer.miss, expected)
     })

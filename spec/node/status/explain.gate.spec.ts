@@ -58,7 +58,6 @@ describe('explain', () => {
     const mirrors = {
       'up.test': upstream,
       'guarded.test': upstream,
-      'fresh.test': upstream,
       'off.test': upstream,
       'alone.test': {},
       'alone-off.test': {},
@@ -68,7 +67,7 @@ describe('explain', () => {
       manageHosts: true,
       'disable-default-registry-endpoint': true,
       private: ['guarded.test/status-401', 'alone.test/secret'],
-      resolveTags: { 'fresh.test': 'fresh', 'off.test': false, 'alone-off.test': false },
+      resolveTags: { 'off.test': false, 'alone-off.test': false },
     })
     cluster = await createCluster({ nodes: 3, started: 0, configure })
     const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
@@ -94,8 +93,8 @@ describe('explain', () => {
       const majorities = images.filter(
         ({ repository, holdersCount }) => repository === 'moved' && holdersCount === 2,
       )
-      // Eight undisputed names, and both sides of two disputed ones.
-      return images.length === 12 && majorities.length === 2
+      // Seven undisputed names, and both sides of two disputed ones.
+      return images.length === 11 && majorities.length === 2
     })
   })
   after(async () => {
@@ -121,7 +120,6 @@ describe('explain', () => {
       'registry',
     ],
     ['a private image without a registry', 'alone.test/secret:1', secret, 'private', 'fails'],
-    ['a fresh tag', 'fresh.test/open:1', open, 'upstream-decides', 'tag-from-registry'],
     ['a tag that peers must not resolve', 'off.test/open:1', open, 'excluded', 'tag-from-registry'],
     ['such a tag without a registry', 'alone-off.test/open:1', open, 'excluded', 'fails'],
     ['a disputed tag', 'up.test/moved:1', open, 'tag-disputed', 'registry'],

@@ -184,7 +184,7 @@ describe('the plan of a new installation', () => {
 })
 
 describe('the plan of an upgrade', () => {
-  const own = { image: { repository: 'localhost/starling', tag: 'old' }, resolveTags: 'fresh' }
+  const own = { image: { repository: 'localhost/starling', tag: 'old' }, resolveTags: false }
 
   const copied = {
     mirrors: { 'docker.io': {}, 'a.test': {} },
@@ -247,7 +247,7 @@ describe('the plan of an upgrade', () => {
     assert.partialDeepStrictEqual(effective, {
       program,
       image: { repository: '' },
-      resolveTags: 'fresh',
+      resolveTags: false,
       keepUsed: { enabled: false },
       ports: { p2p: 5001 },
     })

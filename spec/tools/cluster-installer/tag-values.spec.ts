@@ -13,8 +13,8 @@ it('a new release checks the tags of every registry for which the operator has n
 it('the plan offers the check only where tags keep their old build', () => {
   const offers = (values: ChartValues) => tagsText(values).includes('--set resolveTags=current')
   assert.deepEqual(
-    [true, 'current', 'fresh', false].map((resolveTags) => offers({ resolveTags })),
-    [true, false, false, false],
+    [true, 'current', false].map((resolveTags) => offers({ resolveTags })),
+    [true, false, false],
   )
   assert.equal(offers({ resolveTags: true, config: { resolveTags: 'current' } }), false)
 })

@@ -21,7 +21,7 @@ import {
 import { registrySummary, storeStatus } from './store.ts'
 import { upstream } from './upstream.ts'
 
-const resolveTags: TypedSchema<ResolveTags> = { json: { enum: [true, false, 'current', 'fresh'] } }
+const resolveTags: TypedSchema<ResolveTags> = { json: { enum: [true, false, 'current'] } }
 
 const privateImages: TypedSchema<'auto' | readonly string[]> = {
   json: { anyOf: [{ const: 'auto' }, list(text).json] },

@@ -1,11 +1,11 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { isIP } from 'node:net'
-import { lastPath } from '../../../adapters/hosts-toml/fresh-tags.ts'
 import type { BootKeyKind } from '../../../base/core/boot-entry.ts'
 import { listedLayerParameter, unfinishedParameter } from '../../../base/core/candidate.ts'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import type { ContentRequest, MirrorEntry } from '../../../base/core/lookup.ts'
 import {
+  formerEntryPath,
   fromStarlingHeader,
   registryHeader,
   secondEntryHeader,
@@ -108,7 +108,7 @@ export function parseRequest(
   const target = url.replace(/^https?:\/\/[^/?#]*/i, '')
   const mark = target.indexOf('?')
   const asked = (mark === -1 ? target : target.slice(0, mark)).replace(/%3a/gi, ':')
-  const alias = [lastPath, secondEntryPath].find((root) => asked.startsWith(`${root}/`))
+  const alias = [formerEntryPath, secondEntryPath].find((root) => asked.startsWith(`${root}/`))
   const path = alias === undefined ? asked : `/v2${asked.slice(alias.length)}`
   const query = new URLSearchParams(mark === -1 ? '' : target.slice(mark + 1))
   if (path !== '/v2' && !path.startsWith('/v2/')) {

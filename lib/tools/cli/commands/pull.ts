@@ -79,12 +79,6 @@ async function pull(text: string, options: Options, context: CliContext): Promis
       `containerd does not use this mirror for ${reference.registry}: no matching hosts.toml in ${config.certsDir} lists it; ${advice.configure()}`,
     )
   }
-  if (reference.digest === undefined && resolveTagsOf(config, reference.registry) === 'fresh') {
-    const registry = reference.registry
-    context.note(
-      `resolveTags is fresh: this test resolved the tag in the cluster, but containerd does so only while ${registry} is unreachable`,
-    )
-  }
   if (reference.digest === undefined && resolveTagsOf(config, reference.registry) === 'current')
     context.note(`this test resolved the tag in the cluster; a pull first checks it at ${reference.registry}`)
   if (options.output !== 'table' || report.pieces.length > 0) {

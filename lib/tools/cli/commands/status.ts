@@ -177,7 +177,6 @@ const tagLabels = {
   true: 'resolved by the cluster',
   false: 'resolved by the registry',
   current: 'checked at the registry; the cluster resolves imports and tags that the registry cannot',
-  fresh: 'resolved by the registry, or by the cluster while the registry is unreachable',
 }
 
 function tagLines(rules: StatusView['resolveTags'] = {}): string[] {
