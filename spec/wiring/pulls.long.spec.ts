@@ -47,6 +47,7 @@ reloads('excludeReferences', 'keeps an image from peers', {
 })
 
 reloads('shareLatest', 'lets peers resolve the tag latest', {
+  with: { resolveTags: true },
   cases: [
     [true, 'peers'],
     [false, 'failed'],
@@ -61,7 +62,7 @@ reloads('shareLatest', 'lets peers resolve the tag latest', {
 reloads('resolveTags', 'selects the build of a moved tag, and whether a tag works in an outage', {
   cases: [
     [false, { moved: 'new', inOutage: 'failed' }],
-    ['current', { moved: 'new', inOutage: 'peers' }],
+    [undefined, { moved: 'new', inOutage: 'peers' }],
     [true, { moved: 'old', inOutage: 'peers' }],
   ],
   async observe() {
@@ -74,10 +75,12 @@ reloads('resolveTags', 'selects the build of a moved tag, and whether a tag work
 })
 
 reloads('private', 'makes the registry authorize a pull', {
+  // Otherwise the registry would refuse the check of the tag in any case.
+  with: { resolveTags: true },
   cases: [
-    [undefined, ['peers', 'peers']],
+    [[], ['peers', 'peers']],
     [['registry.test/private'], ['failed', 'peers']],
-    ['credentials', ['failed', 'peers']],
+    [undefined, ['failed', 'peers']],
   ],
   async observe() {
     const image = await cluster.seed(a, 'private/*:1')
@@ -86,7 +89,7 @@ reloads('private', 'makes the registry authorize a pull', {
 })
 
 reloads('public.repositories', 'exempts a repository from private', {
-  with: { private: 'credentials' },
+  with: { resolveTags: true },
   cases: [
     [['registry.test/private'], 'peers'],
     [undefined, 'failed'],
@@ -94,7 +97,7 @@ reloads('public.repositories', 'exempts a repository from private', {
   observe: async () => b.pull(await cluster.seed(a, 'private/*:1')),
 })
 
-const outageSettings = { private: 'credentials', resolveTags: 'current', 'keepUsed.enabled': true }
+const outageSettings = { 'keepUsed.enabled': true }
 
 /** An image that the namespace `shop` runs on node a. */
 async function runPrivateImage(lifetime: DisposableStack) {
@@ -154,8 +157,6 @@ changes(
 )
 
 it("a stall of one node's registry starts a probe through containerd, and makes its peers check theirs", async (t) => {
-  t.after(() => cluster.reload({}))
-  await cluster.reload({ resolveTags: 'current' })
   const image = await cluster.seed(a)
   const hints = () => a.metric('starling_outage_hints_total{kind="stall"}')
   const [before, stall] = [await hints(), Promise.withResolvers<void>()]
@@ -171,9 +172,7 @@ it("a stall of one node's registry starts a probe through containerd, and makes 
   assert.equal(await pulled, 'peers')
 })
 
-it('a pull that neither the cluster nor the registry can serve is reported', async (t) => {
-  t.after(() => cluster.reload({}))
-  await cluster.reload({ resolveTags: 'current' })
+it('a pull that neither the cluster nor the registry can serve is reported', async () => {
   const image = await registry.push()
   using _ = cluster.outage()
   assert.equal(await b.pull(image), 'failed')
@@ -196,6 +195,7 @@ describe('with a third node', () => {
   })
 
   reloads('disputedTags', 'serves the build of the majority', {
+    with: { private: [], resolveTags: true },
     cases: [
       ['refuse', 404],
       ['majority', 200],

@@ -13,12 +13,14 @@ import { becomes } from './harness/features.ts'
 import { starling, type TestNode, waits } from './harness/node.ts'
 
 const cluster = await createCluster()
-const a = await cluster.start('a')
+// Only then does a tag's lookup read a manifest, so that the pull has local bytes too.
+const peersResolve = { private: [], resolveTags: true }
+const a = await cluster.start('a', peersResolve)
 const layers = [{ sizeBytes: 5000 }, { sizeBytes: 300_000 }]
 const image = await cluster.seed(a, undefined, { layers })
 const imageBytes = image.blobs.values().reduce((sum, { descriptor }) => sum + descriptor.size, 0)
 // A query by name would make this node read the manifest before the pull.
-const b = await cluster.start('b')
+const b = await cluster.start('b', peersResolve)
 await eventually(() => b.view.where(image.layer).holders.length > 0, waits)
 await b.pull(image)
 

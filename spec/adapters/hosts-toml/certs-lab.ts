@@ -62,11 +62,12 @@ export async function startCertsLab() {
     return certsDir
   }
 
-  const configOf = (certsDir: string, more = '') =>
-    parseConfig(`trust: {dir: trust/h}\ncertsDir: ${certsDir}\n${more}`, 'c.yaml', {
-      hostname: 'h',
-      folder: folder.path,
-    })
+  /** The lab's subject is the merging of files, so they get the mirror's second entry only if `more` has `resolveTags: current`. */
+  function configOf(certsDir: string, more = '') {
+    const tags = more.includes('resolveTags') ? '' : 'resolveTags: true\n'
+    const text = `trust: {dir: trust/h}\ncertsDir: ${certsDir}\n${tags}${more}`
+    return parseConfig(text, 'c.yaml', { hostname: 'h', folder: folder.path })
+  }
   const file = join(folder.path, 'registries.yaml')
 
   async function configure(

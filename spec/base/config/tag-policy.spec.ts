@@ -49,18 +49,18 @@ describe('tag resolution by peers', () => {
   const resolveAt = (config: string, registry: string) =>
     tagRules(configOf(config), parseRegistries('mirrors: {"*": }', 'r'), () => unknownHosts)(registry).resolve
   for (const [config, registry, resolve] of [
-    ['{}', 'a.io', true],
+    ['{}', 'a.io', 'current'],
+    ['resolveTags: true', 'a.io', true],
     ['resolveTags: false', 'a.io', false],
     ['resolveTags: {a.io: false}', 'a.io', false],
-    ['resolveTags: {a.io: false}', 'b.io', true],
+    ['resolveTags: {a.io: false}', 'b.io', 'current'],
     ['resolveTags: {"*": false, a.io: true}', 'a.io', true],
     ['resolveTags: {"*": false, a.io: true}', 'b.io', false],
     ['resolveTags: {index.docker.io: false}', 'docker.io', false],
     ['resolveTags: {"https://Ghcr.io/": false}', 'ghcr.io', false],
-    ['resolveTags: {a.io: false}', 'constructor', true],
+    ['resolveTags: {a.io: false}', 'constructor', 'current'],
   ] as const) {
-    it(`${config}: ${resolve ? 'enabled' : 'disabled'} for ${registry}`, () =>
-      assert.equal(resolveAt(config, registry), resolve))
+    it(`${config}: ${resolve} for ${registry}`, () => assert.equal(resolveAt(config, registry), resolve))
   }
 
   for (const [config, message] of [

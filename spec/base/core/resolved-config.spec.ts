@@ -7,7 +7,7 @@ import { configWith } from '../../support/fixtures.ts'
 
 it('resolves each access setting, and announces it with the hash of earlier releases', () => {
   for (const [keys, mode, outageAudience, hash] of [
-    [{}, 'list', 'none', 'e3b0c44298fc1c14'],
+    [{ private: [] }, 'list', 'none', 'e3b0c44298fc1c14'],
     [
       { private: ['a.test/team'], public: { imports: true, duringOutage: true } },
       'list',

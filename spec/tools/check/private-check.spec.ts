@@ -64,18 +64,18 @@ describe('starling check for private images', () => {
   }
   const off = 'disable-default-registry-endpoint: true'
 
-  it('reports nothing without private images', async () => assert.equal(await said('', ''), ''))
+  it('reports nothing without private images', async () => assert.equal(await said('private: []', ''), ''))
 
   it('advises private for held images that require credentials and that it does not cover', async () => {
     const mirrors = `{endpoint: ["${endpoint}"]}`
     const held = ['open/app', 'sso/app', 'team/app']
     assert.match(
-      await said('', mirrors, held),
+      await said('private: []', mirrors, held),
       /^PRIVATE_EXPOSED .* a\.test\/sso\/app, a\.test\/team\/app from/,
     )
     assert.match(await said('private: [a.test/team]', mirrors, held), /pull a\.test\/sso\/app from/)
     assert.doesNotMatch(await said('private: auto', mirrors, held), /PRIVATE_EXPOSED/)
-    assert.equal(await said('', mirrors, ['open/app']), '')
+    assert.equal(await said('private: []', mirrors, ['open/app']), '')
   })
 
   it("names public.repositories if every pull carries the node's credentials", async () => {
@@ -87,7 +87,7 @@ describe('starling check for private images', () => {
   it('stops querying a registry that is rate-limiting', async () => {
     requests = 0
     const held = Array.from({ length: 600 }, (_, index) => `busy/app-${index}`)
-    assert.equal(await said('', `{endpoint: ["${endpoint}"]}`, held), '')
+    assert.equal(await said('private: []', `{endpoint: ["${endpoint}"]}`, held), '')
     assert.equal(requests, 4)
   })
 

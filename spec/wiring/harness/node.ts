@@ -126,8 +126,6 @@ export class TestNode {
       'store.socket': this.containerd.socket,
       'ops.socket': '$DIR/ops.sock',
       shutdownGrace: '0s',
-      private: [],
-      resolveTags: true,
       // The outcome must not depend on how busy this machine is, or how full its disk is.
       'registry.stallTimeout': '1m',
       flightPatience: '20s',
