@@ -71,9 +71,9 @@ export interface Lab extends AsyncDisposable {
   fetch(index: number, name: string): Promise<void>
 }
 
-/** Starts a TLS registry whose certificate is valid for `registry` and for `address`. */
-export async function startUpstream(dir: string, address: string, kind: RegistryKind = 'open') {
-  const [host, port] = registry.split(':')
+/** Writes a CA, and a certificate that is valid for `registry` and for `address`. */
+export async function writeRegistryCertificates(dir: string, address: string) {
+  const [host] = registry.split(':')
   const authority = await makeTestAuthority()
   const credentials = await makeTestCluster({
     authority,
@@ -84,7 +84,13 @@ export async function startUpstream(dir: string, address: string, kind: Registry
   await writeFile(files.ca, serverCaPem ?? '')
   await writeFile(files.cert, serving?.certPem ?? '')
   await writeFile(files.key, serving?.keyPem ?? '', { mode: 0o600 })
-  const tls = { certFile: files.cert, keyFile: files.key }
+  return { caFile: files.ca, tls: { certFile: files.cert, keyFile: files.key }, serving }
+}
+
+/** Starts a TLS registry with those certificates. */
+export async function startUpstream(dir: string, address: string, kind: RegistryKind = 'open') {
+  const [, port] = registry.split(':')
+  const { caFile, tls, serving } = await writeRegistryCertificates(dir, address)
   const auth = kind === 'token' && {
     tokenService: await startTokenService({ address, tls, user: pullSecret }),
   }
@@ -99,7 +105,7 @@ export async function startUpstream(dir: string, address: string, kind: Registry
     createServer({ cert: serving?.certPem, key: serving?.keyPem }, (_request, response) => {
       response.writeHead(status, { 'content-type': 'application/json' }).end('{"errors":[]}')
     })
-  return { upstream, caFile: files.ca, refuser }
+  return { upstream, caFile, refuser }
 }
 
 /** Waits until a node has reconnected to its restarted containerd. */

@@ -95,7 +95,7 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
   async function uninstallBoth(): Promise<void> {
     await onBoth(async (host) => {
       const before = await startOf(host, 'containerd')
-      await host.type('starling', 'uninstall', '--restart-containerd')
+      await host.type('starling', 'uninstall', '--yes', '--restart-containerd')
       assert.notEqual(await startOf(host, 'containerd'), before)
       assert.equal(await unitProperty(host, 'containerd', 'ActiveState'), 'active\n')
       assert.equal(await host.type('systemctl', 'list-units', '--all', '--no-legend', 'starling*'), '')

@@ -148,7 +148,7 @@ for (const release of await testedReleases()) {
     it('starling uninstall restores each machine byte for byte, even if the configuration is missing', async () => {
       await machine(1).type('rm', '-r', '/etc/starling')
       for (const index of [1, 0]) {
-        await machine(index).type(...starling, 'uninstall')
+        await machine(index).type(...starling, 'uninstall', '--yes')
         assert.equal(await machine(index).fingerprint(), untouched[index], `machine ${index}`)
       }
     })
@@ -178,7 +178,7 @@ for (const release of await testedReleases()) {
         'kill $(cat /run/starling.pid); while kill -0 $(cat /run/starling.pid); do sleep 0.1; done 2>&-',
       )
       await alone.type('rm', '/run/starling.pid')
-      await alone.type(...starling, 'uninstall')
+      await alone.type(...starling, 'uninstall', '--yes')
       assert.equal(await alone.fingerprint(), untouched[1])
     })
   })

@@ -43,7 +43,10 @@ export interface PlainMachine extends AsyncDisposable {
   type(command: string, ...words: readonly string[]): Promise<string>
   /** The last lines of the node's log. */
   lastLines(): Promise<string>
-  startContainerd(): Promise<void>
+  /** @param variables are added to containerd's environment only */
+  startContainerd(variables?: Readonly<Record<string, string>>): Promise<void>
+  /** The path at which the test reaches containerd's socket. */
+  readonly containerdSocket: string
   /** A hash of the paths, modes and contents in /etc and /var/lib, except for containerd's data. */
   fingerprint(): Promise<string>
 }
@@ -93,9 +96,10 @@ export async function plainMachine(
     run,
     type,
     lastLines,
-    async startContainerd() {
+    containerdSocket: join(dir, 'run/containerd/containerd.sock'),
+    async startContainerd(variables) {
       containerd = startOwned('nsenter', [...inside, 'containerd', '--log-level', 'error'], {
-        env,
+        env: { ...env, ...variables },
         stdio: 'ignore',
       })
       await eventually(async () => (await run('ctr', ['version'])).code === 0, { timeoutMs: 30_000 })

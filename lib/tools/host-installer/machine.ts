@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
-import { lstat, mkdir, readFile, realpath, rm, rmdir } from 'node:fs/promises'
+import { lstat, mkdir, readFile, realpath } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
@@ -106,14 +106,6 @@ export async function writePlanned({ path, text, mode }: PlannedFile): Promise<v
   } catch (error) {
     throw fileError(path, error)
   }
-}
-
-/** Removes a file or an empty directory. */
-export async function removePath(path: string): Promise<void> {
-  const found = await lstat(path).catch(() => undefined)
-  if (found === undefined) return
-  if (found.isDirectory()) await rmdir(path).catch(() => undefined)
-  else await rm(path, { force: true })
 }
 
 function fileError(path: string, cause: unknown): StarlingError {

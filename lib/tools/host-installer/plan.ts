@@ -37,6 +37,7 @@ export const configFile = '/etc/starling/config.yaml'
 const unitFile = '/etc/systemd/system/starling.service'
 const registriesFile = '/etc/starling/registries.yaml'
 const tokenFile = '/etc/starling/token'
+export const proxyFile = '/etc/starling/proxy.env'
 
 const places: Readonly<
   Record<Distribution, { readonly socket: string; readonly certsDir: string } | undefined>
@@ -70,7 +71,11 @@ const head = '# Written by starling install; yours to change. All keys: starling
  * Plans config.yaml, registries.yaml and the token file. Default settings are omitted.
  * @param keepsUsed false for an existing installation without `keepUsed`, whose disk use an upgrade must not raise
  */
-export function planFiles(facts: MachineFacts, { role, join }: InstallRole, keepsUsed = true): PlannedFile[] {
+export function planFiles(
+  facts: MachineFacts,
+  { role, join }: InstallRole,
+  keepsUsed = true,
+): [config: PlannedFile, ...others: PlannedFile[]] {
   const listen = (kind: keyof typeof ports) => {
     const port = choose(ports[kind], facts.takenPorts)
     return port === undefined ? undefined : { listen: `*:${port}` }
@@ -87,6 +92,8 @@ export function planFiles(facts: MachineFacts, { role, join }: InstallRole, keep
     store: place === undefined ? undefined : { socket: place.socket },
     certsDir: place?.certsDir,
     manageHosts: true,
+    // This is the default. Version 0.14.0 checks tags only with the key, and reads this file after a rollback.
+    resolveTags: 'current',
     keepUsed: keepsUsed ? { enabled: true } : undefined,
   }
   const registries = { mirrors: { '*': {} } }
@@ -105,8 +112,36 @@ export function planFiles(facts: MachineFacts, { role, join }: InstallRole, keep
   ]
 }
 
+/**
+ * Plans the file that gives Starling the proxy of containerd. A proxy's URL may contain a password.
+ * @param environment that of containerd's process
+ * @param isInstalled whether the file exists. It is then emptied if containerd no longer has a proxy.
+ */
+export function planProxy(
+  environment: Readonly<Record<string, string>>,
+  isInstalled: boolean,
+): PlannedFile | undefined {
+  // The service's own variables must win in either case. They override this file, and an upper-case name overrides a lower-case one.
+  const lines = ['https_proxy', 'http_proxy', 'no_proxy'].flatMap((name) => {
+    const value = environment[name.toUpperCase()] || environment[name]
+    return value ? `${name}='${value.replaceAll("'", '%27')}'\n` : []
+  })
+  if (!isInstalled && lines.every((line) => line.startsWith('no_proxy'))) return undefined
+  return {
+    path: proxyFile,
+    text: `# Copied from containerd by starling install.\n${lines.join('')}`,
+    mode: 0o600,
+  }
+}
+
 /** Fills in the packaged systemd unit with this host's paths and the node's role. */
-export function planUnit(template: string, { node, main }: Program, role: InstallRole['role']): PlannedFile {
+export function planUnit(
+  template: string,
+  { node, main }: Program,
+  role: InstallRole['role'],
+  hasProxyFile = false,
+): PlannedFile {
+  const proxyFlag = hasProxyFile ? ` --env-file-if-exists=${proxyFile}` : ''
   const quote = (path: string) =>
     /^[\w./-]+$/.test(path) ? path : `"${path.replace(/[\\"]/g, '\\$&').replaceAll('%', '%%')}"`
   const readme = encodeURI(main.replace(/[^/]+\/[^/]+$/, 'README.md')).replaceAll('%', '%%')
@@ -114,7 +149,7 @@ export function planUnit(template: string, { node, main }: Program, role: Instal
     .replace(/^Documentation=.*/m, () => `Documentation=file://${readme}`)
     .replace(
       /^ExecStart=\S+ (--\S+) \S+ agent /m,
-      (_, flag: string) => `ExecStart=${quote(node)} ${flag} ${quote(main)} ${role} `,
+      (_, flag: string) => `ExecStart=${quote(node)} ${flag}${proxyFlag} ${quote(main)} ${role} `,
     )
   return { path: unitFile, text, mode: 0o644 }
 }

@@ -1,6 +1,6 @@
-import { mkdir, readFile } from 'node:fs/promises'
-import { dirname, join } from 'node:path'
-import { checksum, missingFolders, removePath, writePlanned } from './machine.ts'
+import { lstat, mkdir, readFile, rm, rmdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { checksum, missingFolders, writePlanned } from './machine.ts'
 import type { PlannedFile } from './plan.ts'
 
 /** Records the paths that `starling install` created, so that `starling uninstall` can remove them. */
@@ -50,7 +50,18 @@ export async function createRecordedDirectory(path: string): Promise<void> {
   await mkdir(path, { recursive: true })
 }
 
-/** Removes the recorded paths in reverse order. Directories are removed only if empty. */
-export async function removeRecorded({ made }: InstallRecord): Promise<void> {
-  for (const path of made.toReversed()) if (path !== dirname(file)) await removePath(path)
+/**
+ * Removes the recorded paths in reverse order: each file that still has the installer's content, and each empty directory.
+ * @returns the files that stay, because the operator may have changed them
+ */
+export async function removeRecorded({ made, written }: InstallRecord): Promise<string[]> {
+  const kept: string[] = []
+  for (const path of made.toReversed()) {
+    const found = await lstat(path).catch(() => undefined)
+    if (found === undefined) continue
+    if (found.isDirectory()) await rmdir(path).catch(() => undefined)
+    else if (found.isFile() && checksum(await readFile(path, 'utf8')) === written?.[path]) await rm(path)
+    else kept.push(path)
+  }
+  return kept
 }

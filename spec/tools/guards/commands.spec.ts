@@ -60,6 +60,7 @@ const prompts: readonly (readonly [string, Scene, string, number, string])[] = [
   ['starling install server', host.installServer, '--restart-containerd', 1, restart],
   ['starling install agent', host.installAgent, '--restart-containerd', 1, restart],
   ['starling uninstall', host.uninstall, '--restart-containerd', 1, restart],
+  ['starling uninstall', host.uninstallServer, '--yes', 1, 'data/server/state.json'],
   ['kubectl starling install', upgrade, '--yes', 2, 'helm upgrade'],
   ['kubectl starling uninstall', uninstall, '--yes', 1, 'helm uninstall'],
   ['kubectl starling rollback', rollback, '--yes', 1, 'helm upgrade'],
@@ -161,7 +162,38 @@ describe('a confirmation', () => {
     })
 })
 
+describe('starling install', () => {
+  it('refuses to upgrade a running node that cannot share a cluster with this version', async (t) => {
+    t.mock.property(hostFacts, 'version', '0.13.0')
+    for (const options of [[], ['--dry-run']]) {
+      const outcome = await host.installServer(t, ...options)
+      assertUnchanged(outcome, 2)
+      assert.match(outcome.output, /0\.13\.0.*stop starling" on all nodes/)
+    }
+  })
+
+  it("reports a removed key in the operator's configuration before any change", async (t) => {
+    t.mock.property(hostFacts, 'isConfigEdited', true)
+    const outcome = await host.installWithRemovedKey(t)
+    assertUnchanged(outcome, 2)
+    assert.match(outcome.output, /transfer\.mode/)
+  })
+
+  it("passes containerd's proxy on, without showing its password", async (t) => {
+    const { output } = await host.installServer(t, '--dry-run')
+    assert.match(output, /^# (\S+proxy\.env): would be written.*^ExecStart=[^\n]*=\1 /ms)
+    assert.doesNotMatch(output, /user:secret/)
+  })
+})
+
 describe('starling uninstall', () => {
+  it('deletes no kept copy without a terminal, unless it has --yes', async (t) => {
+    t.mock.property(hostFacts, 'hasCopies', true)
+    t.mock.getter(process, 'stdin', () => ({ isTTY: false }))
+    assertUnchanged(await host.uninstall(t), 1)
+    assertChanged(await host.uninstall(t, '--yes'), ['deleteAllCopies'])
+  })
+
   for (const [fact, title] of [
     ['hasRecord', 'that starling install has not set up'],
     ['hasSystemd', 'whose node it cannot stop'],

@@ -22,7 +22,13 @@ const [socket, opsSocket] = [join(root.path, 'containerd.sock'), join(root.path,
 const configFile = at('config.yaml')
 export const imageName = 'registry.test/app:1'
 /** A test changes these facts with `t.mock.property`. */
-export const hostFacts = { hasSystemd: true, hasRecord: true }
+export const hostFacts = {
+  hasSystemd: true,
+  hasRecord: true,
+  hasCopies: false,
+  isConfigEdited: false,
+  version,
+}
 let calls: string[] = []
 const record = (call: string) => async () => void calls.push(call)
 
@@ -36,12 +42,12 @@ await replaceModule<typeof machine>(
     readMachine: async () => ({ distribution: 'plain', takenPorts: new Set(), registriesFile: undefined }),
     runningProgram: async () => ({ node: '/opt/node', main: '/opt/starling' }),
     hasSystemd: () => hostFacts.hasSystemd,
-    stateOf: async () => 'absent',
+    stateOf: async ({ path }) =>
+      hostFacts.isConfigEdited && path.endsWith('config.yaml') ? 'other' : 'absent',
     missingFolders: async () => [],
     containerdService: async () => 'containerd',
     systemctl: async (...args) => void calls.push(`systemctl ${args.join(' ')}`),
     writePlanned: record('write a file'),
-    removePath: record('remove a file'),
     removeService: record('remove the service'),
   }),
 )
@@ -50,7 +56,7 @@ await replaceModule('lib/tools/host-installer/record.ts', () => ({
   readRecord: async () => (hostFacts.hasRecord ? { version: 1, made: [] } : undefined),
   writeRecorded: record('write a file'),
   createRecordedDirectory: record('create a directory'),
-  removeRecorded: record('remove the files'),
+  removeRecorded: () => record('remove the files')().then(() => []),
 }))
 await replaceModule('lib/tools/cli/planned-config.ts', () => ({
   plannedConfig: () => readConfig(configFile),
@@ -63,19 +69,26 @@ for (const [file, name] of [
   ['timed-pins', 'releaseTimedPins'],
   ['pod-pins', 'releasePodPins'],
   ['prefetch-leases', 'releasePrefetches'],
-  ['kept-copies', 'deleteAllCopies'],
 ] as const)
   await replaceModule(`lib/adapters/stores/containerd/${file}.ts`, (real) => ({
     ...real,
     [name]: record(name),
   }))
+await replaceModule('lib/adapters/stores/containerd/kept-copies.ts', (real) => ({
+  ...real,
+  deleteAllCopies: record('deleteAllCopies'),
+  hasCopies: async () => hostFacts.hasCopies,
+}))
+await replaceModule('lib/tools/host-installer/containerd-environment.ts', () => ({
+  readContainerdEnvironment: async () => ({ HTTPS_PROXY: 'http://user:secret@proxy.test' }),
+}))
 export const { main } = await import('../../../lib/tools/cli/main.ts')
 
 const containerd = await startScripted(socket)
 const node = createServer(({ method, url = '' }, response) => {
   const isSurvey = url.endsWith('/imports-survey')
   if (method === 'POST' && !isSurvey) calls.push(url.replace(/.*\//, ''))
-  const status = { ready: true, version, members: { alive: 1 }, problems: [] }
+  const status = { ready: true, version: hostFacts.version, members: { alive: 1 }, problems: [] }
   response.end(JSON.stringify(isSurvey ? [] : { ...status, state: 'done', images: [], nodes: [] }))
 })
 await once(node.listen(opsSocket), 'listening')
@@ -132,6 +145,12 @@ const config = `--config=${configFile}`
 const fresh = () => reset()
 const configured = () => reset().then(() => runInProcess(main, ['configure', '--containerd', config]))
 
+async function asServer(): Promise<void> {
+  await configured()
+  await mkdir(at('data/server'), { recursive: true })
+  await writeFile(at('data/server/state.json'), '{}')
+}
+
 async function withImport(): Promise<void> {
   await reset({ store: { type: 'oci-layout', path: at('store') } })
   const image = await buildImage({ seed: 'guard', layers: [{ sizeBytes: 10 }] })
@@ -161,7 +180,9 @@ export const host = {
     '--server=https://127.0.0.1:1',
     `--token-file=${at('token')}`,
   ),
+  installWithRemovedKey: onHost(() => reset({ transfer: { mode: 'auto' } }), 'install', 'server'),
   uninstall: onHost(configured, 'uninstall'),
+  uninstallServer: onHost(asServer, 'uninstall', '--restart-containerd'),
   remove: onHost(withImport, 'remove', imageName, config),
   spread: onHost(fresh, 'spread', imageName, '--output=json', `--socket=${opsSocket}`),
   planRemoval: removalStep('plan', `a selected "${imageName}"\n`),

@@ -2,12 +2,14 @@ import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import { parseEnv } from 'node:util'
 import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import {
   configFile,
   type InstallRole,
   type MachineFacts,
   planFiles,
+  planProxy,
   planUnit,
 } from '../../../lib/tools/host-installer/plan.ts'
 import { projectDir } from '../../support/project.ts'
@@ -42,6 +44,22 @@ describe('the files of starling install', () => {
       assert.deepEqual(ports, [5002, 5011, 9346])
     })
   }
+
+  it("copy containerd's proxy into an owner-only file, and empty that file once the proxy is gone", () => {
+    const environment = {
+      HTTPS_PROXY: "http://a:b'#$@p.test",
+      https_proxy: 'other',
+      no_proxy: 'a.test',
+      HOME: '/',
+    }
+    const { text = '', mode } = planProxy(environment, false) ?? {}
+    assert.deepEqual(
+      [{ ...parseEnv(text) }, mode],
+      [{ https_proxy: 'http://a:b%27#$@p.test', no_proxy: 'a.test' }, 0o600],
+    )
+    assert.equal(planProxy({ NO_PROXY: 'a.test' }, false), undefined)
+    assert.deepEqual({ ...parseEnv(planProxy({}, true)?.text ?? 'absent=1') }, {})
+  })
 
   it('store the join token in an owner-only file, not in config.yaml', () => {
     const { files, config } = planned({}, agent)

@@ -139,6 +139,12 @@ export async function deleteAllCopies(client: ContainerdClient): Promise<void> {
   await client.change('namespaceDelete', { name: namespace }, namespace).catch(() => {})
 }
 
+/** @throws StarlingError STORE_UNAVAILABLE */
+export async function hasCopies(socket: string): Promise<boolean> {
+  using client = new ContainerdClient(socket)
+  return (await client.leases(namespace, idLabel)).length > 0
+}
+
 async function deleteCopies(client: ContainerdClient, isSelected: (id: string) => boolean): Promise<void> {
   for (const { name, labels } of await client.images(namespace))
     if (isSelected(labels[idLabel] ?? '')) await deleteName(client, namespace, name)

@@ -1,7 +1,9 @@
+import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
+import { isOlder, oldestPeerVersion } from '../../../base/core/versions.ts'
 import type { FileState } from '../../host-installer/machine.ts'
 import type { InstallRole, PlannedFile } from '../../host-installer/plan.ts'
 import { configureContainerd } from '../containerd-settings.ts'
@@ -89,7 +91,11 @@ async function readToken(file: string): Promise<string> {
 }
 
 async function run(context: CliContext, role: InstallRole, options: Options): Promise<void> {
-  const { configFile, planFiles, planUnit } = await import('../../host-installer/plan.ts')
+  const { configFile, planFiles, planProxy, planUnit, proxyFile } = await import(
+    '../../host-installer/plan.ts'
+  )
+  const { readContainerdEnvironment } = await import('../../host-installer/containerd-environment.ts')
+  const { version } = await import('../../../base/system/version.ts')
   const machine = await import('../../host-installer/machine.ts')
   const { dataDir, createRecordedDirectory, readRecord, writeRecorded } = await import(
     '../../host-installer/record.ts'
@@ -101,14 +107,22 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   const installed = await readConfig(configFile, role.role).catch(() => undefined)
   const ownPorts = installed === undefined ? [] : portsOf(installed)
   const keepsUsed = installed === undefined || installed.keepUsed !== undefined
-  const facts = await machine.readMachine(new Set(ownPorts))
-  const unit = planUnit(await machine.readUnitTemplate(), await machine.runningProgram(), role.role)
-  const withSystemd = machine.hasSystemd()
-  const planned = [...planFiles(facts, role, keepsUsed), ...(withSystemd ? [unit] : [])]
+  const files = planFiles(await machine.readMachine(new Set(ownPorts)), role, keepsUsed)
   const before = await readRecord()
+  const stateOf = (file: PlannedFile) => machine.stateOf(file, before?.written?.[file.path])
+  // The operator's own file stays, so a mistake or a removed setting in it must stop the command before any change.
+  const isConfigKept = (await stateOf(files[0])) === 'other'
+  const next = isConfigKept ? await readConfig(configFile, role.role) : await plannedConfig(files)
+  const runningVersion = await readRunningVersion((installed ?? next).ops.socket)
+  const hadProxy = existsSync(proxyFile)
+  const environment = next.store.type === 'containerd' && (await readContainerdEnvironment(next.store.socket))
+  const proxy = environment ? planProxy(environment, hadProxy) : undefined
+  const [template, program] = [await machine.readUnitTemplate(), await machine.runningProgram()]
+  const unit = planUnit(template, program, role.role, hadProxy || proxy !== undefined)
+  const withSystemd = machine.hasSystemd()
   const written = new Map<PlannedFile, FileState>()
-  for (const file of planned) {
-    const state = await machine.stateOf(file, before?.written?.[file.path])
+  for (const file of [...files, ...(proxy ? [proxy] : []), ...(withSystemd ? [unit] : [])]) {
+    const state = await stateOf(file)
     // Preserve the user's edits, except in the unit, which must point to the current program.
     const isKept = state === 'other' && file !== unit
     const what = isKept ? 'kept (modified locally)' : state === 'same' ? 'unchanged' : 'written'
@@ -119,7 +133,7 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   if (installed === undefined) context.note(`The cluster keeps ${keepUsedText()}.`)
   if (!keepsUsed) context.note(`To keep ${keepUsedText()}, add "keepUsed: {enabled: true}" to ${configFile}.`)
   if (dryRun) {
-    await showContainerd(context, await plannedConfig(planned))
+    await showContainerd(context, next)
     context.note('Nothing was changed.')
     return
   }
@@ -139,10 +153,7 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   const startedMs = Date.now()
   if (written.has(unit)) await machine.systemctl('daemon-reload')
   // If a file or the package was replaced, the service may be running with the old version and needs a restart.
-  if (
-    [...written.values()].every((state) => state === 'absent') &&
-    !(await runsOtherVersion(config.ops.socket))
-  )
+  if ([...written.values()].every((state) => state === 'absent') && (runningVersion ?? version) === version)
     await machine.systemctl('enable', '--now', 'starling')
   else {
     await machine.systemctl('enable', 'starling')
@@ -201,12 +212,22 @@ async function orWarn(context: CliContext, work: Promise<unknown>): Promise<void
   })
 }
 
-async function runsOtherVersion(socket: string): Promise<boolean> {
-  const { version } = await import('../../../base/system/version.ts')
+/**
+ * Returns the version of this host's node, if it is running.
+ * @throws StarlingError USAGE if the new version could not share a cluster with that node's peers
+ */
+async function readRunningVersion(socket: string): Promise<string | undefined> {
   const status = await createOpsClient(socket)
     .status()
     .catch(() => undefined)
-  return status !== undefined && status.version !== version
+  if (status === undefined || !isOlder(status.version, oldestPeerVersion)) return status?.version
+  throw new StarlingError(
+    'USAGE',
+    `this host runs Starling ${status.version}, and a version older than ${oldestPeerVersion} cannot share a cluster with this one; nothing was changed`,
+    {
+      hint: 'first run "systemctl stop starling" on all nodes, and then repeat this command on each, starting with the servers',
+    },
+  )
 }
 
 async function waitUntilReady(socket: string, startedMs: number): Promise<void> {
