@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { mkdir, writeFile } from 'node:fs/promises'
-import { createServer } from 'node:net'
+import http from 'node:http'
+import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { CheckLine } from '../../lib/base/core/check-line.ts'
@@ -17,11 +18,22 @@ import { starlingBin } from '../support/starling-program.ts'
 
 describe('starling check', () => {
   let cluster: Cluster
+  const upstream = http.createServer((_request, response) =>
+    response.writeHead(401, { 'www-authenticate': 'Basic realm="test"' }).end(),
+  )
   before(async () => {
+    await once(upstream.listen(0, '127.0.0.1'), 'listening')
     cluster = await createCluster({ nodes: 2, mirrors: ['check.test'] })
+    const dir = join(cluster.node(0).dir, 'certs.d', 'check.test')
+    await mkdir(dir, { recursive: true })
+    await writeFile(
+      join(dir, 'hosts.toml'),
+      `server = "http://127.0.0.1:${(upstream.address() as AddressInfo).port}"\n[host]\n`,
+    )
     await runOrFail(process.execPath, [starlingBin, 'configure', '--config', cluster.node(0).configFile])
   })
   after(() => cluster?.dispose())
+  after(() => upstream.close().closeAllConnections())
 
   async function check(node: ClusterNode): Promise<{ code: number | null; lines: CheckLine[] }> {
     const args = [starlingBin, 'check', '--config', node.configFile, '--output', 'json']
@@ -51,6 +63,8 @@ describe('starling check', () => {
       'clock: ok',
       'content: ok',
       'hosts.toml: ok',
+      'tags: ok',
+      'private: ok',
     ])
   })
 

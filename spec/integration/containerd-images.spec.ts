@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/base/core/digest.ts'
 import type { WhereView } from '../../lib/base/core/ops-view.ts'
+import { unchecked } from '../support/cluster.ts'
 import { containerdVersion } from '../support/containerd.ts'
 import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
@@ -14,7 +15,8 @@ const emptyDigest: Digest =
 describe('special images and tags between containerd nodes', { skip: skipLab }, () => {
   let lab: Lab
   before(async () => {
-    lab = await startLab()
+    // These tests are about the tags that peers resolve without a check, and about plain requests for blobs.
+    lab = await startLab({ settings: unchecked })
   })
   after(() => lab?.[Symbol.asyncDispose]())
 

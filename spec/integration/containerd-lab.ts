@@ -118,7 +118,10 @@ export async function waitStore(starling: ClusterNode): Promise<void> {
 /** Starts the lab, with three nodes by default, and runs `starling configure` on each. */
 export async function startLab(
   options: Partial<
-    Pick<ClusterOptions, 'zoneOf' | 'nodes' | 'started' | 'configure' | 'logLevel' | 'bin' | 'mirrors'>
+    Pick<
+      ClusterOptions,
+      'zoneOf' | 'nodes' | 'started' | 'settings' | 'configure' | 'logLevel' | 'bin' | 'mirrors'
+    >
   > & {
     bytesPerSecond?: number
     /** Default: loopback addresses. */

@@ -8,7 +8,7 @@ import { panels, readDashboard } from '../node/ops/alerts/dashboard.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { waitHolders } from '../support/cluster/views.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { type Prometheus, startPrometheus } from '../support/prometheus.ts'
@@ -59,6 +59,7 @@ describe('the alerts and the Grafana dashboard with Prometheus', { skip: skipWit
 
   before(async () => {
     cluster = await createCluster({
+      settings: unchecked,
       nodes: 3,
       bin: join(import.meta.dirname, '..', 'support', 'listed-node.ts'),
       configure: (config, { address }) => ({

@@ -12,7 +12,7 @@ import { builtBin } from '../support/built.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { viewOf, waitHolders } from '../support/cluster/views.ts'
-import { type Cluster, withCluster } from '../support/cluster.ts'
+import { type Cluster, unchecked, withCluster } from '../support/cluster.ts'
 import { isMeasuring, measure } from '../support/limits.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { startOwned } from '../support/processes.ts'
@@ -113,7 +113,7 @@ const refusals = [
 
 describe('a flood of malformed frames on all ports of a node', () => {
   it('causes no crash, limits peak memory, and disturbs neither membership nor pulls', async (t) => {
-    await withCluster({ nodes: 3, bin: await builtBin() }, async (cluster) => {
+    await withCluster({ settings: unchecked, nodes: 3, bin: await builtBin() }, async (cluster) => {
       const [target, holder, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
       const [near, far] = await Promise.all(
         ['near', 'far'].map((seed) => buildImage({ seed, layers: [{ sizeBytes: 4 * 2 ** 20 }] })),

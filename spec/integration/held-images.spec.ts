@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import type { ExplainView, TransfersView } from '../../lib/base/core/activity-view.ts'
 import type { Digest } from '../../lib/base/core/digest.ts'
 import type { DrainView, ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
+import { unchecked } from '../support/cluster.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
@@ -19,7 +20,8 @@ const foreign = { os: 'linux', architecture: process.arch === 'arm64' ? 'amd64' 
 describe('the images that a cluster holds, with pulls through CRI', { skip: skipLab }, () => {
   let lab: Lab
   before(async () => {
-    lab = await startLab({ nodes: 2, cri: true })
+    // These tests are about the tags that peers resolve without a check, and about content without a public name.
+    lab = await startLab({ settings: unchecked, nodes: 2, cri: true })
   })
   after(() => lab?.[Symbol.asyncDispose]())
 

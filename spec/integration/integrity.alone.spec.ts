@@ -8,7 +8,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { opsJson } from '../support/cluster/ops-client.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { waitHolders } from '../support/cluster/views.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
 import { flipBit, readOnce } from './lying/tamper.ts'
@@ -35,6 +35,7 @@ describe('a flipped bit on the disk of a holder', () => {
 
   before(async () => {
     cluster = await createCluster({
+      settings: unchecked,
       nodes: 3,
       configure: (config) => ({ ...config, auditInterval: '2s' }),
     })

@@ -9,7 +9,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import type { Fetched } from '../support/cluster/registry-client.ts'
 import { waitHolders } from '../support/cluster/views.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually, repeatUntil } from '../support/eventually.ts'
 import { buildArtifact } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
@@ -27,6 +27,7 @@ describe('holders that serve a corrupt byte', () => {
 
   before(async () => {
     cluster = await createCluster({
+      settings: unchecked,
       nodes: 5,
       configure: (config) => ({ ...config, auditInterval: '2s' }),
     })

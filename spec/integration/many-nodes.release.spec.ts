@@ -12,7 +12,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { stealCores } from '../support/cluster/steal.ts'
 import { waitAllAlive, waitHolders } from '../support/cluster/views.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 
@@ -50,6 +50,7 @@ describe(`${nodes} nodes behind two addresses`, () => {
   before(async () => {
     network = skipWithoutNamespaces() === false ? await namespaceNetwork(2) : loopbackNetwork()
     cluster = await createCluster({
+      settings: unchecked,
       nodes,
       network: {
         ...network,

@@ -5,7 +5,7 @@ import { parse, stringify } from 'yaml'
 import type { StatusView, WhereView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { assertMentions } from '../support/errors.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
@@ -33,7 +33,7 @@ describe('tag resolution between nodes', () => {
 
   before(async () => {
     const configure = (config: object) => ({ ...config, excludeReferences: [`/team/secret:`] })
-    cluster = await createCluster({ nodes: 3, mirrors: [registry], configure })
+    cluster = await createCluster({ settings: unchecked, nodes: 3, mirrors: [registry], configure })
     many = await buildImage({ seed: 'many', layers: [{ sizeBytes: 1000 }] })
     few = await buildImage({ seed: 'few', layers: [{ sizeBytes: 2000 }] })
     for (const index of [0, 1]) await putImage(cluster.node(index), `${registry}/team/app:1`, many)

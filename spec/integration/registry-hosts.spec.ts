@@ -163,6 +163,8 @@ describe('a node with private: auto', { skip: skipLab }, () => {
     lab = await startLab({
       nodes: 2,
       starlingProxyUser,
+      // The tests append endpoints, which would follow the mirror's second entry.
+      settings: { resolveTags: true },
       configure: (config, { address }) => ({
         ...config,
         private: 'auto',

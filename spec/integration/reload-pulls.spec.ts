@@ -13,7 +13,7 @@ import { builtBin } from '../support/built.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { type Fetched, type FetchOptions, fetchRegistry } from '../support/cluster/registry-client.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
@@ -47,6 +47,7 @@ describe('no pull fails while the configuration changes', () => {
 
   before(async () => {
     cluster = await createCluster({
+      settings: unchecked,
       nodes: 2,
       mirrors: [registry],
       bin: await builtBin(),

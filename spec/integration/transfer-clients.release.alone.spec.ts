@@ -9,7 +9,7 @@ import { median } from '../bench/support/statistics.ts'
 import { builtBin } from '../support/built.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { waitHolders } from '../support/cluster/views.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { hangFolder, skipWithoutHungFolders } from './transfer/hung-folder.ts'
 import { IdleThread } from './transfer/idle-thread.ts'
@@ -35,6 +35,7 @@ describe('64 concurrent clients, some of them slow, on a 1 GiB blob', () => {
 
   before(async () => {
     cluster = await createCluster({
+      settings: unchecked,
       nodes: 3,
       bin: await builtBin(),
       // All requests reach the only holder through one node, which exceeds the default limit per peer.

@@ -6,7 +6,7 @@ import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/name
 import type { CuttableNetwork } from '../support/cluster/network.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { waitHolders } from '../support/cluster/views.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { faults } from './transfer/faults.ts'
@@ -109,7 +109,7 @@ describe('a blob of 128 MiB from four holders', { skip: skipWithoutNamespaces() 
 
   before(async () => {
     network = await namespaceNetwork(holderCount + 1, { rate })
-    cluster = await createCluster({ nodes: holderCount + 1, network })
+    cluster = await createCluster({ settings: unchecked, nodes: holderCount + 1, network })
     const nodes = cluster.nodes.slice(0, holderCount)
     blob = await giveBlob(nodes, [requester()], sizeBytes)
     holders = await Promise.all(nodes.map((node) => startFront(cluster, node)))

@@ -12,7 +12,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { opsGet } from '../support/cluster/ops-client.ts'
 import { imageSizeBytes, pullThrough } from '../support/cluster/pull.ts'
 import { putImage } from '../support/cluster/put-image.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { checkAgainst, type Description } from '../support/open-api.ts'
@@ -33,7 +33,7 @@ describe('node activity', () => {
     own = await buildImage({ seed: 'own', layers: [{ sizeBytes: 300_000 }, { sizeBytes: 5000 }] })
     other = await buildImage({ seed: 'other', layers: [{ sizeBytes: 70_000 }] })
     large = await buildImage({ seed: 'large', layers: [{ sizeBytes: 50_000_000, content: 'zeros' }] })
-    cluster = await createCluster({ nodes: 1 })
+    cluster = await createCluster({ settings: unchecked, nodes: 1 })
     node = cluster.node(0)
     await putImage(node, here, own)
     await eventually(async () => (await node.ops<ExplainView>(`explain/${here}`)).code === 'here')

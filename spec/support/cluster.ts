@@ -12,6 +12,12 @@ import { tempFolder } from './temp-folder.ts'
 
 export type NodeConfigFile = Readonly<Record<string, unknown>>
 
+/**
+ * With these settings, peers serve every image and resolve its tag, without any request to a registry. They are for tests of those
+ * modes, and for clusters that have no registry and test something else, such as transfers.
+ */
+export const unchecked = { private: [], resolveTags: true }
+
 /** The properties of a node that are known before its configuration is written. */
 export interface NodePlace {
   readonly index: number
@@ -32,6 +38,8 @@ export interface ClusterOptions {
   readonly registryPort?: number
   readonly zoneOf?: (index: number) => string
   readonly bootstrapOf?: (index: number) => readonly string[]
+  /** Further keys of each node's configuration. */
+  readonly settings?: NodeConfigFile
   /** Returns the final configuration of a node. */
   readonly configure?: (config: NodeConfigFile, place: NodePlace) => NodeConfigFile
   /** Environment variables of a node's process. */
@@ -95,9 +103,8 @@ function baseConfig(
     ops: { socket: join(place.dir, 'ops.sock') },
     log: { level: logLevel },
     shutdownGrace: '5s',
-    private: [],
-    resolveTags: true,
     certsDir: join(place.dir, 'certs.d'),
+    ...options.settings,
   }
 }
 

@@ -2,7 +2,7 @@ import { giveBlob } from '../../integration/transfer/shared-blob.ts'
 import { builtBin } from '../../support/built.ts'
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
 import { waitHolders } from '../../support/cluster/views.ts'
-import { createCluster } from '../../support/cluster.ts'
+import { createCluster, unchecked } from '../../support/cluster.ts'
 import type { Table } from '../benchmark.ts'
 import { median, round } from '../support/statistics.ts'
 
@@ -10,7 +10,7 @@ const sizeBytes = 2 ** 28
 
 /** Measures the delay when one of two holders is killed or stopped a third of the way through a transfer. */
 export async function failures(log: (line: string) => void, rounds: number): Promise<Table> {
-  await using cluster = await createCluster({ nodes: 3, bin: await builtBin() })
+  await using cluster = await createCluster({ settings: unchecked, nodes: 3, bin: await builtBin() })
   const holders = cluster.nodes.slice(0, 2)
   const requester = cluster.node(2)
   const blob = await giveBlob(holders, [requester], sizeBytes)

@@ -5,7 +5,7 @@ import { blobFile } from '../../integration/transfer/shared-blob.ts'
 import { builtBin } from '../../support/built.ts'
 import { putImage } from '../../support/cluster/put-image.ts'
 import { waitHolders } from '../../support/cluster/views.ts'
-import { createCluster } from '../../support/cluster.ts'
+import { createCluster, unchecked } from '../../support/cluster.ts'
 import { buildArtifact } from '../../support/oci-image.ts'
 import type { Table } from '../benchmark.ts'
 import { median, round } from '../support/statistics.ts'
@@ -18,7 +18,7 @@ const maxPulls = 20
 
 /** Measures the delay when one of four holders serves a corrupt byte with a matching chunk map. */
 export async function lies(log: (line: string) => void, rounds: number): Promise<Table> {
-  await using cluster = await createCluster({ nodes: 5, bin: await builtBin() })
+  await using cluster = await createCluster({ settings: unchecked, nodes: 5, bin: await builtBin() })
   const holders = cluster.nodes.slice(0, 4)
   const requester = cluster.node(4)
   const image = await buildArtifact({ seed: 'lies', sizes: [sizeBytes] })

@@ -8,7 +8,7 @@ import { namespaceNetwork, skipWithoutNamespaces } from '../../support/cluster/n
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
 import { putImage } from '../../support/cluster/put-image.ts'
 import { waitHolders } from '../../support/cluster/views.ts'
-import { createCluster } from '../../support/cluster.ts'
+import { createCluster, unchecked } from '../../support/cluster.ts'
 import { buildImage, type PlatformImage } from '../../support/oci-image.ts'
 import type { Table } from '../benchmark.ts'
 import { registry } from '../support/bench-cluster.ts'
@@ -74,6 +74,7 @@ async function pull(node: ClusterNode, name: string, image: PlatformImage, tally
 async function makespan(holders: number, image: PlatformImage, turn: number, tally: Tally): Promise<number> {
   await using network = await namespaceNetwork(holders + pullers, { rate: '200mbit' })
   await using cluster = await createCluster({
+    settings: unchecked,
     nodes: holders + pullers,
     network,
     bin: await builtBin(),

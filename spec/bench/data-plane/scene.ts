@@ -6,7 +6,7 @@ import { putSparseBlob } from '../../integration/transfer/sparse-blob.ts'
 import { builtBin } from '../../support/built.ts'
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
 import { waitHolders } from '../../support/cluster/views.ts'
-import { type Cluster, createCluster } from '../../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../../support/cluster.ts'
 import { startUpstreamRegistry } from '../../support/upstream-registry.ts'
 import { registry } from '../support/bench-cluster.ts'
 import { curlTls } from '../support/curl.ts'
@@ -33,6 +33,7 @@ const bounds = { upload: { atOnce: 512, atOncePerPeer: 128 }, download: { atOnce
 
 async function startNodes(): Promise<{ cluster: Cluster; node: (role: Role) => ClusterNode }> {
   const cluster = await createCluster({
+    settings: unchecked,
     nodes: roles.length,
     bin: await builtBin(),
     mirrors: [registry],

@@ -2,7 +2,7 @@ import type { WhereView } from '../../../lib/base/core/ops-view.ts'
 import { builtBin } from '../../support/built.ts'
 import type { ClusterNode } from '../../support/cluster/node-process.ts'
 import { putImage } from '../../support/cluster/put-image.ts'
-import { type Cluster, createCluster } from '../../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../../support/cluster.ts'
 import { eventually } from '../../support/eventually.ts'
 import { buildArtifact } from '../../support/oci-image.ts'
 
@@ -10,7 +10,7 @@ export const registry = 'registry.test'
 
 /** Starts nodes that run built JavaScript, as in production. Each uses an OCI layout directory as its store. */
 export async function benchCluster(nodes: number): Promise<Cluster> {
-  return createCluster({ nodes, bin: await builtBin(), mirrors: [registry] })
+  return createCluster({ settings: unchecked, nodes, bin: await builtBin(), mirrors: [registry] })
 }
 
 export interface SharedBlob {

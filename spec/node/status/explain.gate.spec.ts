@@ -67,7 +67,7 @@ describe('explain', () => {
       manageHosts: true,
       'disable-default-registry-endpoint': true,
       private: ['guarded.test/status-401', 'alone.test/secret'],
-      resolveTags: { 'off.test': false, 'alone-off.test': false },
+      resolveTags: { '*': true, 'off.test': false, 'alone-off.test': false },
     })
     cluster = await createCluster({ nodes: 3, started: 0, configure })
     const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)]
