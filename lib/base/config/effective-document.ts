@@ -16,7 +16,7 @@ import { defaultPorts, endpoints, hostPort, toList } from './config-values.ts'
 import { type Filled, fillDefaults } from './fill-defaults.ts'
 import { hostOfKey } from './host-key.ts'
 import { isJoined, type NodeRole } from './join-config.ts'
-import { isPrivateMode, privateNameOf, privateSchema } from './private-names.ts'
+import { privateNameOf, privateSchema } from './private-names.ts'
 import type { Schema } from './schema-parts.ts'
 import { defaultTrustFolder, issuedTrustFolder, joinedTrustFolder, trustFilesIn } from './trust-files.ts'
 
@@ -25,7 +25,7 @@ export type EffectiveDocument = Filled<
   Omit<ConfigDocument, 'token' | 'trust' | 'private' | 'resolveTags' | 'flights' | 'disable-default-endpoint'>
 > & {
   readonly trust: Required<TrustFiles> & { readonly authority?: string; readonly kubelet?: KubeletFiles }
-  readonly private: 'auto' | 'credentials' | readonly string[]
+  readonly private: 'credentials' | readonly string[]
   readonly resolveTags: Readonly<Record<string, ResolveTags>>
   readonly flights: Readonly<Record<string, boolean>>
 }
@@ -63,7 +63,7 @@ export function effectiveDocument(
     }),
     trust: trustFiles(document, dataDir, role),
     images: { dir: posix.join(dataDir, 'images'), ...given.images },
-    private: isPrivateMode(privateImages) ? privateImages : canonicalNames(privateImages),
+    private: privateImages === 'credentials' ? privateImages : canonicalNames(privateImages),
     public: {
       ...given.public,
       imports: given.public?.imports ?? privateImages === 'credentials',

@@ -3,7 +3,7 @@ import { parseHostPort } from '../core/peer.ts'
 import { isRegistryHost, isTag } from '../core/reference.ts'
 import { parseDiskShare, parseDurationMs, parseSizeBytes } from '../core/units.ts'
 import { canonicalIp, isHostName, isWildcardIp } from './ip.ts'
-import { isPrivateMode, privateNameProblem } from './private-names.ts'
+import { privateNameProblem } from './private-names.ts'
 import { referencePatternProblem } from './reference-pattern.ts'
 
 /** A string format in a configuration file. */
@@ -160,8 +160,8 @@ export const textFormats = {
     problem: privateNameProblem,
   },
   'starling-private': {
-    noun: 'credentials, auto, or a registry or repository prefix such as docker.io/mycompany',
-    problem: (text) => (isPrivateMode(text) ? undefined : privateNameProblem(text)),
+    noun: 'credentials, or a registry or repository prefix such as docker.io/mycompany',
+    problem: (text) => (text === 'credentials' ? undefined : privateNameProblem(text)),
   },
   'starling-host': { noun: 'a host name or an IP address', problem: hostProblem },
   'starling-server-url': {

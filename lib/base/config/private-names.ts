@@ -12,13 +12,9 @@ export const privateSchema = {
   maxItems: 256,
   uniqueItems: true,
   description:
-    'Registries or repository prefixes whose pulls the upstream registry must authorize; credentials: every image that was neither imported nor served anonymously; auto: every image that is not public now',
+    'Registries or repository prefixes whose pulls the upstream registry must authorize; credentials: every image that was neither imported nor served anonymously',
   default: 'credentials',
   examples: ['[]', '[registry.example.com, docker.io/mycompany]'],
-}
-
-export function isPrivateMode(value: unknown): value is 'auto' | 'credentials' {
-  return value === 'auto' || value === 'credentials'
 }
 
 /**
@@ -38,11 +34,10 @@ export function privateNameOf(text: string): string | undefined {
 
 /** Returns why an entry is invalid, or undefined if it is valid. */
 export function privateNameProblem(text: string): string | undefined {
-  if (isPrivateMode(text)) return `${text} cannot be a list entry; write private: ${text}`
+  if (text === 'credentials') return `${text} cannot be a list entry; write private: ${text}`
   if (privateNameOf(text) !== undefined) return undefined
   const name = text.toLowerCase()
-  const mode = ['auto', 'credentials'].find((one) => editDistance(name, one) <= 1)
-  if (mode !== undefined) return `did you mean private: ${mode}?`
+  if (name === 'auto' || editDistance(name, 'credentials') <= 1) return 'did you mean private: credentials?'
   return isRepository(name) ? `it has no registry; on Docker Hub it is docker.io/${name}` : ''
 }
 

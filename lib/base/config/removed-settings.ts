@@ -13,6 +13,7 @@ export interface RemovedSetting {
 /** The parser, the chart and the installers all report these. None of them converts a setting. */
 export const removedSettings: readonly RemovedSetting[] = [
   { key: 'resolveTags', value: 'fresh', replacement: 'use current instead' },
+  { key: 'private', value: 'auto', replacement: 'use credentials instead' },
   { key: 'transfer.mode', replacement: 'delete the key, because Starling always proxies blobs' },
   { key: 'transfer.relay', replacement: 'delete the key, which had no effect' },
   { key: 'transfer.stallTimeout', replacement: 'use registry.stallTimeout instead' },

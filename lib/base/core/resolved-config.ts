@@ -4,7 +4,7 @@
 import type { NodeConfig, ResolveTags } from './config.ts'
 import { type DiskLimits, diskLimits } from './disk-space.ts'
 
-export type AccessMode = 'list' | 'auto' | 'credentials'
+export type AccessMode = 'list' | 'credentials'
 
 /** The keys `private` and `public`. */
 export interface AccessPolicy {
@@ -48,11 +48,11 @@ export function resolveConfig(config: NodeConfig): ResolvedConfig {
   return result
 }
 
-function accessOf({ private: names = [], privateMode, public: exceptions }: NodeConfig): AccessPolicy {
+function accessOf({ private: names = [], public: exceptions }: NodeConfig): AccessPolicy {
   const { repositories = [], imports = false, duringOutage, outageNamespaces } = exceptions ?? {}
   const limitedAudience = outageNamespaces ? 'namespaces' : 'none'
   return {
-    mode: names === 'auto' ? (privateMode ?? 'auto') : 'list',
+    mode: names === 'auto' ? 'credentials' : 'list',
     listed: names === 'auto' ? [] : names,
     publicRepositories: repositories,
     sharesImports: imports,

@@ -1,11 +1,6 @@
 import { classify, outcomeOf } from '../../adapters/upstream/classify.ts'
 import { hostId } from '../../adapters/upstream/host-response.ts'
-import type {
-  AnonymousProbeResult,
-  ImageProbe,
-  ProbeProgress,
-  RegistryClient,
-} from '../../adapters/upstream/registry-client.ts'
+import type { ImageProbe, ProbeProgress, RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import { probeWaitMs } from '../../adapters/upstream/upstream-reach.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
@@ -14,20 +9,11 @@ import { upTo, within } from '../../base/system/within.ts'
 import type { Endpoints } from './endpoints.ts'
 import type { Evidence } from './evidence.ts'
 import type { Grants } from './grants.ts'
-import { byDigest, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
+import { keyOf, type ManifestName } from './verdict.ts'
 
 const maxProbes = 1_024
-/** How long a result is used before the registry is queried again. */
-const validMs: Readonly<Record<AnonymousProbeResult, number>> = {
-  given: 60_000,
-  refused: 60_000,
-  missing: 15_000,
-  inconclusive: 15_000,
-  unknown: 15_000,
-  'no-upstream': 15_000,
-  // A hosts.toml may be missing only during a restart.
-  'hosts-unknown': 1_000,
-}
+/** How long a success is used before the registry is queried again. Any other result may be followed by an outage at any time. */
+const validMs = 60_000
 
 export interface AccessProbesOptions {
   readonly client: Pick<RegistryClient, 'hasResponded'>
@@ -37,8 +23,6 @@ export interface AccessProbesOptions {
   readonly clock: Clock
   /** Called with the result of every completed probe. */
   readonly onResult: (registry: string, probe: ImageProbe) => void
-  /** Called when the registry withholds a name of an image that was public. */
-  readonly onWithdrawn: (image: HeldImage) => void
 }
 
 export interface ProbeRequest {
@@ -46,8 +30,6 @@ export interface ProbeRequest {
   readonly held: readonly Digest[]
   /** Resolves when the holders' evidence, which names the image's source, has been adopted. */
   readonly learning?: Promise<unknown>
-  /** Ignores every cached result except `given`. */
-  readonly needsCurrent?: boolean
   /** No pull waits for the result, so each host gets as much time as containerd allows. */
   readonly isPatient?: boolean
 }
@@ -57,36 +39,23 @@ export function isDecisive({ result }: ImageProbe): boolean {
   return result !== 'unknown' && result !== 'no-upstream' && result !== 'hosts-unknown'
 }
 
-/** Requests images from their registries without credentials, caches the results and records them as evidence. */
+/** Requests images from their registries without credentials, and records the results as evidence. */
 export class AccessProbes {
   readonly #options: AccessProbesOptions
-  /** By image, or by a registry that has never responded. */
-  readonly #results = createLru<string, { probe: ImageProbe; untilMs: number }>(maxProbes)
+  readonly #served = createLru<string, { probe: ImageProbe; untilMs: number }>(maxProbes)
   readonly #running = new Map<string, Promise<ImageProbe>>()
 
   constructor(options: AccessProbesOptions) {
     this.#options = options
   }
 
-  get runningCount(): number {
-    return this.#running.size
-  }
-
-  /** Returns a recent result, or waits up to `probeWaitMs` for a new one. Never rejects. */
+  /** Returns a recent success, or waits up to `probeWaitMs` for a new one. Never rejects. */
   async probe(name: ManifestName, request: ProbeRequest): Promise<ImageProbe> {
     const { evidence, client, clock } = this.#options
     const { registry } = name
     const key = `${keyOf(name)} ${request.held}`
-    const cached = [key, registry]
-      .map((each) => this.#results.get(each))
-      .find((entry) => entry !== undefined && clock.monotonicMs() < entry.untilMs)?.probe
-    // A peer has reported a newer response.
-    const isOutdated =
-      cached?.withheld !== undefined &&
-      request.held.length > 0 &&
-      request.held.every((digest) => evidence.verdictOfImage({ ...name, digest })?.isPublic)
-    if (cached !== undefined && !isOutdated && (cached.result === 'given' || !request.needsCurrent))
-      return cached
+    const cached = this.#served.get(key)
+    if (cached !== undefined && clock.monotonicMs() < cached.untilMs) return cached.probe
     const running = this.#running.get(key)
     if (running !== undefined) return running
     const progress = { responses: [] }
@@ -99,8 +68,6 @@ export class AccessProbes {
     const probe = await limited
     if (isDecisive(probe)) return probe
     if (client.hasResponded(registry)) evidence.addReached(registry)
-    // In an air gap that drops packets, one timeout covers all repositories.
-    this.#cache(evidence.wasReached(registry) ? key : registry, probe)
     return probe
   }
 
@@ -125,8 +92,8 @@ export class AccessProbes {
     if (isDecisive(probe) || client.hasResponded(registry)) evidence.addReached(registry)
     onResult(registry, probe)
     if (!isDecisive(probe)) return probe
-    this.#results.delete(registry)
-    this.#cache(`${keyOf(name)} ${held}`, probe)
+    const entry = probe.result === 'given' ? { probe, untilMs: clock.monotonicMs() + validMs } : undefined
+    this.#served.set(`${keyOf(name)} ${held}`, entry)
     // The host that is failing may be the one that served the image.
     const hasFailure = progress.responses.some((response) => outcomeOf(response) === 'outage')
     const isSpared = (reference: string) => hasFailure && grants.isProvisional({ ...name, reference })
@@ -136,10 +103,9 @@ export class AccessProbes {
   }
 
   #record(name: ManifestName, held: readonly Digest[], probe: ImageProbe, startedMs: number): void {
-    const { evidence, grants, clock, onWithdrawn } = this.#options
+    const { evidence, grants, clock } = this.#options
     const { served = [], withheld = [], source, isForbidden } = probe
     const nowMs = clock.wallMs()
-    const wasPublic = held.find((digest) => evidence.verdictOfImage({ ...name, digest })?.isPublic)
     for (const reference of served) {
       const known = evidence.verdict({ ...name, reference })
       // A refusal that arrived while this request was running may be the newer response.
@@ -158,17 +124,11 @@ export class AccessProbes {
         source: refusingSource,
         isForbidden,
       })
-      if (wasPublic === undefined) continue
-      onWithdrawn(isDigest(reference) ? byDigest(name, reference) : { ...subject, digest: wasPublic })
     }
   }
 
   #sourcesOf(name: ManifestName, held: readonly Digest[]): (string | undefined)[] {
     return held.map((digest) => this.#options.evidence.verdictOfImage({ ...name, digest })?.source)
-  }
-
-  #cache(key: string, probe: ImageProbe): void {
-    this.#results.set(key, { probe, untilMs: this.#options.clock.monotonicMs() + validMs[probe.result] })
   }
 }
 

@@ -6,7 +6,7 @@ import type {
 } from '../../adapters/upstream/registry-client.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
-import type { Clock, Logger } from '../../base/core/ports.ts'
+import type { Logger } from '../../base/core/ports.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import type { Evidence } from './evidence.ts'
 import { reviewed, type SourceState } from './rules/verdict-basis.ts'
@@ -23,7 +23,6 @@ export interface EndpointsOptions {
   readonly isLocal: (hostname: string) => boolean
   /** Called after public verdicts have ended or returned. */
   readonly onChange: () => void
-  readonly clock: Clock
   readonly log: Logger
 }
 
@@ -126,11 +125,10 @@ export class Endpoints {
   }
 
   #review(registry: string, hasLostEndpoint = false): void {
-    const { evidence, clock, onChange } = this.#options
+    const { evidence, onChange } = this.#options
     if (!this.#hosts.has(registry)) return
-    const nowMs = clock.monotonicMs()
     const hasChanged = evidence.revisePublic(registry, (verdict) =>
-      reviewed(verdict, { source: this.stateOf(registry, verdict.source), hasLostEndpoint, nowMs }),
+      reviewed(verdict, { source: this.stateOf(registry, verdict.source), hasLostEndpoint }),
     )
     if (hasChanged) onChange()
   }

@@ -31,7 +31,7 @@ export interface ImportEvidence {
 type Document = Readonly<Record<string, unknown>>
 
 /**
- * The persistent facts behind grants and the decisions of `private: auto`. The file keeps version 1 and its fields `verdicts`,
+ * The persistent facts behind grants. The file keeps version 1 and its fields `verdicts`,
  * `imported` and `confirmedImports`, so that an earlier release can still read it.
  */
 export class Evidence {
@@ -337,8 +337,7 @@ export function isWithholding({ isPublic, isVerified, source }: AccessVerdict, r
 
 /** A public verdict without the last column is from version 0.7.0 or earlier. */
 function rowsOf(verdicts: ReadonlyMap<string, AccessVerdict>): unknown[] {
-  const stored = [...verdicts].filter(([, { standing }]) => standing !== 'borrowed')
-  return stored.map(([key, one]) => [
+  return Array.from(verdicts, ([key, one]) => [
     key,
     one.isPublic,
     one.atMs,

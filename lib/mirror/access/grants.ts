@@ -104,15 +104,15 @@ export class Grants {
     if (this.#options.evidence.addWithholding(registry)) this.#updateChanged()
   }
 
-  /** Whether a grant under `credentials` waits for an endpoint's response. */
+  /** Whether a grant waits for an endpoint's response. */
   isProvisional(name: ManifestName): boolean {
-    return this.#isFinal && isProvisional(this.#options.evidence.verdict(name))
+    return isProvisional(this.#options.evidence.verdict(name))
   }
 
   /** Whether other holders may know the basis of a grant that this node lacks, or a refusal that ends an unchecked import. */
   awaitsPeers(image: HeldImage): boolean {
     const verdict = this.#options.evidence.verdict(byDigest(image, image.digest))
-    if (this.#isFinal && !isServedByEndpoint(verdict) && this.#ofPeers(image).includes('served')) return true
+    if (!isServedByEndpoint(verdict) && this.#ofPeers(image).includes('served')) return true
     return this.#hasUncheckedImport(manifestKey(image))
   }
 
@@ -129,7 +129,7 @@ export class Grants {
     return [...named, ...this.#imports.originals.values()]
   }
 
-  /** Records a response of the registry. Under `credentials`, no refusal ends an endpoint's "public", which is kept only with the image. */
+  /** Records a response of the registry. No refusal ends an endpoint's "public". */
   record(name: ManifestName, verdict: AccessVerdict): void {
     const { evidence } = this.#options
     const key = manifestKey({ ...name, digest: name.reference })
@@ -137,7 +137,7 @@ export class Grants {
     const isHeld = this.#isKept(key)
     if (isWithholding(verdict, name.reference)) this.withheld(name.registry)
     const isWeaker = isServedByEndpoint(known) || (isServed(known) && !verdict.isVerified)
-    if (this.#isFinal && (isWeaker || (verdict.isPublic && !isHeld))) return
+    if (isWeaker || (verdict.isPublic && !this.#needsPublicVerdict(key))) return
     evidence.setVerdict(name, verdict)
     const mayEndImport =
       !verdict.isPublic && (this.#hasUncheckedImport(key) || this.#imports.originals.has(key))
@@ -206,9 +206,8 @@ export class Grants {
     const isAnnounced = settings().mode !== 'list'
     const names = this.#names.all()
     const related = this.#imports.update(names, isAnnounced)
-    // Under `auto`, the latest response counts, whichever endpoint has sent it.
-    evidence.restoreDisplaced((key) => this.#isFinal && this.#isKept(key))
-    if (this.#isFinal) evidence.keepPublic((key) => this.#isKept(key))
+    evidence.restoreDisplaced((key) => this.#isKept(key))
+    evidence.keepPublic((key) => this.#needsPublicVerdict(key))
     const imports = isAnnounced ? related.filter((image) => this.#imports.proofOf(image)) : []
     this.#statements.announce(isAnnounced ? evidence.withholding : [], imports)
     const judged =
@@ -233,8 +232,9 @@ export class Grants {
     return hasPrivateImages(this.#options.settings()) ? this.#names.containing(key) : []
   }
 
-  get #isFinal(): boolean {
-    return this.#options.settings().mode === 'credentials'
+  /** Only holders keep a public verdict, because other nodes have their grant. A list has no grants, so every node needs the verdict. */
+  #needsPublicVerdict(key: string): boolean {
+    return this.#isKept(key) || this.#options.settings().mode === 'list'
   }
 
   #grantArrived(image: LocalImage): void {
@@ -245,8 +245,7 @@ export class Grants {
       this.record(byDigest(image, image.digest), verdict)
     // The peer whose grant this was may leave before it has reported the basis.
     const name = byDigest(image, image.digest)
-    if (!this.#isFinal || !this.#borrowed(image).includes('served') || isServed(evidence.verdict(name)))
-      return
+    if (!this.#borrowed(image).includes('served') || isServed(evidence.verdict(name))) return
     this.record(name, { isPublic: true, isVerified: true, atMs: clock.wallMs(), standing: 'provisional' })
   }
 
@@ -275,7 +274,7 @@ export class Grants {
     const key = manifestKey(image)
     if (image.provenance === 'built') return
     // The refusal may concern an earlier copy, which every node has removed since.
-    if (this.#isFinal && !this.holds(image)) evidence.doubt(byDigest(image, image.digest))
+    if (!this.holds(image)) evidence.doubt(byDigest(image, image.digest))
     if (image.provenance === 'staged' || image.provenance === 'imported' || !mayBeImport(image)) return
     const isRenamed = image.provenance === 'renamed'
     // Another tag of an imported manifest is no copy, and must not outlast the import.
@@ -295,7 +294,7 @@ export class Grants {
       ...sources.flatMap((other) => this.#imports.proofOf(other) ?? []),
       ...this.#borrowed(image).filter((kind) => kind !== 'built'),
     ])
-    const facts = { importProof, hasNeverResponded: !evidence.wasReached(image.registry), isAbsent: true }
+    const facts = { importProof, hasNeverResponded: !evidence.wasReached(image.registry) }
     // If the import opens nothing, the registry has authorized the pull.
     if (!importProof || !imageAccess(settings(), image, facts).isOpen) return
     const records = sources.map((other) => evidence.importOf(other))

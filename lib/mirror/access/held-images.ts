@@ -21,7 +21,7 @@ const retryMs = 15_000
 const maxOutagePauseMs = 60_000
 /** The maximum backoff for a rate-limiting registry, and the pause for a refusing repository. */
 const maxRateLimitPauseMs = 960_000
-/** A verdict is renewed at this age, because an image can become private or public without being pulled again. */
+/** A refusal is renewed at this age, because an image can become public without being pulled again. */
 const maxVerdictAgeMs = 86_400_000
 const maxTracked = 8_192
 
@@ -86,14 +86,9 @@ export class HeldImages {
     this.#busy.add(next.registry)
     await this.#classify(next)
     this.#busy.delete(next.registry)
-    if (this.#isFinal)
-      this.#extendRefusals(
-        this.#options.grants.fromRegistry().filter(({ repository }) => repository === next.repository),
-      )
-  }
-
-  get #isFinal(): boolean {
-    return this.#options.settings().mode === 'credentials'
+    this.#extendRefusals(
+      this.#options.grants.fromRegistry().filter(({ repository }) => repository === next.repository),
+    )
   }
 
   /** Applies a recent refusal to the other images of its repository, which then wait instead of each provoking another. */
@@ -130,7 +125,7 @@ export class HeldImages {
       if (this.#lacksVerdict(image) || grants.awaitsPeers(image)) pending.add(image.repository)
     }
     const open = held.filter(({ repository }) => pending.has(repository))
-    if (this.#isFinal) this.#extendRefusals(open)
+    this.#extendRefusals(open)
     const due = open.reverse().filter((image) => this.#isDue(image))
     const attemptedMs = (image: HeldImage) => this.#attemptedMs.peek(manifestKey(image)) ?? -1
     return [...Map.groupBy(due, manifestKey).values()]
@@ -158,8 +153,7 @@ export class HeldImages {
     const { evidence, grants, clock } = this.#options
     const verdict = evidence.verdict(byDigest(image, image.digest))
     const isFresh = verdict?.isVerified === true && Math.abs(clock.wallMs() - verdict.atMs) < maxVerdictAgeMs
-    const isDecided =
-      isFresh || (this.#isFinal && (isServedByEndpoint(verdict) || this.#isRecentRefusal(verdict)))
+    const isDecided = isFresh || isServedByEndpoint(verdict) || this.#isRecentRefusal(verdict)
     if (isDecided && !isProvisional(verdict)) return false
     // An import may be a local build, whose name the registry must not learn either.
     return verdict?.isPublic || !(grants.own(image).importProof || grants.of(image).importProof === 'built')
@@ -169,10 +163,10 @@ export class HeldImages {
     const { images, evidence, grants, clock } = this.#options
     const key = manifestKey(image)
     const hasLeader = (await images.peers.learn(image, 'leader')) > 0
-    if ((!hasLeader && this.#isFinal) || grants.awaitsPeers(image)) await images.peers.learn(image, 'holders')
+    if (!hasLeader || grants.awaitsPeers(image)) await images.peers.learn(image, 'holders')
     // An unverified verdict may mark a private image as public, so its check is never left to the leader.
     const known = evidence.verdictOfImage(image)
-    const isUrgent = known?.isVerified === false && (!this.#isFinal || known.source === undefined)
+    const isUrgent = known?.isVerified === false && known.source === undefined
     const mayWait = hasLeader && !this.#attemptedMs.has(key) && !isUrgent
     const needsProbe = this.#lacksVerdict(image) && !mayWait && !this.#isPaused(image.registry)
     const probe = needsProbe ? await images.verify(image) : undefined

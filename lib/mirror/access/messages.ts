@@ -4,9 +4,9 @@ import type { AccessVerdict } from './verdict.ts'
 
 /**
  * `outage`: the sender gets no verdict from the registry. `recheck`: the same, but the recipient queries the registry first.
- * `read` only requests evidence. `withdraw` announces a refusal.
+ * `read` only requests evidence. Any other number counts as `read`.
  */
-const purposes = ['outage', 'recheck', 'read', 'withdraw'] as const
+const purposes = ['outage', 'recheck', 'read'] as const
 
 /** Requests a peer's evidence about an image. */
 export interface EvidenceQuery {

@@ -4,7 +4,7 @@ import { isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { upTo } from '../../base/system/within.ts'
-import { AccessProbes, type AccessProbesOptions, isDecisive } from './access-probes.ts'
+import { AccessProbes, type AccessProbesOptions } from './access-probes.ts'
 import { heldDigests } from './held-digests.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
 import { OutageWitnesses } from './outage-witnesses.ts'
@@ -14,24 +14,19 @@ import { UnverifiedRegistries } from './unverified-registries.ts'
 import { byDigest, denialIn, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
 const maxEntries = 1_024
-/** Limits concurrent probes that no pull is waiting for, and the digests of a disputed tag that peers are queried for. */
-const maxBackgroundRequests = 16
-/** Further tags of a repository that has refused an image wait for their daily check. */
-const maxRecheckedTags = 64
+/** Limits the digests of a disputed tag that peers are queried for. */
+const maxQueriedBuilds = 16
 /** A decision stays below the five seconds that the data plane allows for a lookup. */
 const decisionMs = 4_500
-/** Holders are queried this long before the registry, which then never sees the name of a shared import. */
-const holdersHeadStartMs = 500
-/** A slow holder delays a private pull by this much at most. If it reports an import later, the kubelet's retry succeeds. */
-const importWaitMs = 1_500
+/** A slow holder delays a decision by this much at most. */
+const holdersWaitMs = 1_500
 /** If the registry has not responded this long after a decision began, peers are queried concurrently. */
 const registryHeadStartMs = 1_000
 /** How long peers may take to contradict evidence that would open an image. */
 const peerEvidenceWaitMs = 2_000
 
 export interface OpenImagesOptions extends SharedEvidenceOptions {
-  readonly client: AccessProbesOptions['client'] &
-    Pick<RegistryClient, 'blobAccess' | 'checkOutage' | 'allHostsOf'>
+  readonly client: AccessProbesOptions['client'] & Pick<RegistryClient, 'checkOutage' | 'allHostsOf'>
   readonly catalog: Pick<CatalogService, 'findTag' | 'findHolders' | 'hasLocal' | 'localAncestors' | 'tags'>
   readonly log: Logger
 }
@@ -42,7 +37,7 @@ export interface PullDecision extends ImageAccess {
 }
 
 /** Waits for a promise, but no longer than the timeout. */
-/** Gathers the facts for `imageAccess` from the grants, the evidence, the peers and, if the mode requires it, the registry. */
+/** Gathers the facts for `imageAccess` from the grants, the evidence, the peers and, for `public.duringOutage: true`, the registry. */
 export class OpenImages {
   readonly peers: SharedEvidence
   readonly unverified: UnverifiedRegistries
@@ -55,7 +50,6 @@ export class OpenImages {
   readonly #airGapped = createLru<string, true>(maxEntries)
   /** Names whose last pull was left to a registry that gave Starling no verdict. */
   readonly #leftToRegistry = createLru<string, true>(maxEntries)
-  readonly #rechecking = new Set<string>()
 
   constructor(options: OpenImagesOptions) {
     this.#options = options
@@ -70,11 +64,6 @@ export class OpenImages {
           result === 'no-upstream' ? 'none' : result === 'hosts-unknown' ? 'unknown' : undefined,
         )
         if (result !== 'unknown') this.unverified.delete(registry)
-      },
-      onWithdrawn: (image) => {
-        if (this.#mode === 'credentials') return
-        void this.peers.learn(image, 'cluster', 'withdraw')
-        void this.#recheckTags(image)
       },
     })
   }
@@ -103,7 +92,6 @@ export class OpenImages {
       verdict: evidence.verdictOfImage(image),
       hosts: this.#hosts.peek(registry),
       hasNeverResponded: !evidence.wasReached(registry),
-      isAbsent: this.#airGapped.has(registry),
       isUpForContainerd: this.unverified.isUpForContainerd(registry),
       ...grants.of(image),
     })
@@ -122,20 +110,13 @@ export class OpenImages {
       all.find(({ reason }) => reason === 'public-during-outage') ??
       all.find(({ reason }) => reason !== 'public-import') ??
       all[0]
-    // The cluster lacks the image, so only a response about the name itself counts.
-    const isDecided = registryState === 'serves' || registryState === 'withholds'
-    const verdict = isDecided ? { isPublic: registryState === 'serves', isVerified: true } : undefined
-    return (
-      found ??
-      imageAccess(this.#options.settings(), name, { verdict, hosts: this.#hosts.peek(name.registry) })
-    )
+    return found ?? imageAccess(this.#options.settings(), name, { hosts: this.#hosts.peek(name.registry) })
   }
 
   /** Whether access to a tag may depend on the build that a pull gets. Never waits. */
   dependsOnBuild(name: ManifestName): boolean {
     const open = this.#held(name).map((image) => this.accessOf(image, 'down').isOpen)
-    // Under `auto`, the decision itself may still find a build to be public.
-    return open.length > 1 && open.includes(false) && (open.includes(true) || this.#mode === 'auto')
+    return open.includes(false) && open.includes(true)
   }
 
   /** Call when the registry has refused any anonymous request, so that it never counts as air-gapped. */
@@ -152,42 +133,26 @@ export class OpenImages {
     return isDown
   }
 
-  /** Has the repository open tags, and no private ones? Never waits; `auto` requests tags without a verdict in the background. */
+  /** Has the repository tags, and are all of them open? Never waits. */
   isOpenRepository(registry: string, repository: string): boolean {
-    const { evidence } = this.#options
-    const images = this.#tagged(registry, repository)
-    const closed = images.filter((image) => !this.accessOf(image).isOpen)
-    // Under `credentials`, only the holders may know of a refusal.
-    if (closed.some((image) => this.#mode !== 'auto' || evidence.verdictOfImage(image)?.source)) return false
-    if (closed.length === images.length) for (const image of closed) this.#probeInBackground(image)
-    return closed.length < images.length
+    const images = this.#options.catalog
+      .tags(registry, repository)
+      .flatMap((reference) => this.#held({ registry, repository, reference }))
+    return images.length > 0 && images.every((image) => this.accessOf(image).isOpen)
   }
 
   /** May a client without a certificate download this manifest or layer? `public.duringOutage` does not extend to it. */
   async isOpenToAnyClient(name: ManifestName): Promise<boolean> {
-    const endMs = performance.now() + decisionMs
     if (this.#mode === 'list') return this.accessOfName(name).isOpen
-    if (this.#isPartOfOpenImage(name)) return true
-    if (this.#mode === 'credentials') {
-      if ((await this.#decideByGrants(name)).isOpen) return true
-      await upTo(importWaitMs, this.#learn(isDigest(name.reference) ? this.#held(name) : [], 'holders'))
-      return this.#isPartOfOpenImage(name)
-    }
-    const { isOpen, reason } = await this.decide(name)
-    if (isOpen && reason !== 'public-during-outage') return true
-    // No image contains a layer while its first pull is running, so the registry must serve the layer itself.
-    if (!isDigest(name.reference) || this.#options.evidence.verdict(name)?.source !== undefined) return false
-    const access = this.#options.client.blobAccess({ ...name, digest: name.reference })
-    return (await upTo(endMs - performance.now(), access))?.access === 'serves'
+    if (this.#isPartOfOpenImage(name) || (await this.#decideByGrants(name)).isOpen) return true
+    await upTo(holdersWaitMs, this.#learn(isDigest(name.reference) ? this.#held(name) : [], 'holders'))
+    return this.#isPartOfOpenImage(name)
   }
 
   /** A read of a mounted layer must not wait for the registry. */
   #isPartOfOpenImage(name: ManifestName): boolean {
     const image = this.peers.imageOf(name)
-    const isOpen =
-      image.reference !== name.reference && this.#held(image).some((one) => this.accessOf(one).isOpen)
-    if (isOpen && this.#mode === 'auto') this.#probeInBackground(image)
-    return isOpen
+    return image.reference !== name.reference && this.#held(image).some((one) => this.accessOf(one).isOpen)
   }
 
   /**
@@ -216,7 +181,7 @@ export class OpenImages {
     const settings = this.#options.settings()
     const known =
       this.#mode === 'credentials' ? await this.#decideByGrants(name) : imageAccess(settings, name)
-    const needsProbe = !known.isOpen && (this.#mode === 'auto' || settings.outageAudience === 'all')
+    const needsProbe = !known.isOpen && settings.outageAudience === 'all'
     return needsProbe ? this.#decideByProbe(name) : known
   }
 
@@ -230,35 +195,27 @@ export class OpenImages {
     // The hosts may have changed since a registry counted as air-gapped.
     if (known.isOpen && known.reason !== 'air-gapped') return known
     await this.#readHosts(name.registry)
-    if (known.reason === 'air-gapped') await upTo(importWaitMs, this.#learn(this.#held(name), 'holders'))
+    if (known.reason === 'air-gapped') await upTo(holdersWaitMs, this.#learn(this.#held(name), 'holders'))
     return this.accessOfName(name)
   }
 
-  /** Evidence arrives and tags move during the waits, so every test reads the current state. */
+  /** Finds out whether the registry is down. Evidence arrives and tags move during the waits, so every test reads the current state. */
   async #decideByProbe(name: ManifestName): Promise<PullDecision> {
-    const { outageAudience } = this.#options.settings()
     const startedMs = performance.now()
     const endMs = startedMs + decisionMs
     const unknown = this.#imagesOf(name).filter((image) => !this.accessOf(image).isOpen)
     const learning = this.#learn(unknown, 'holders')
-    await upTo(holdersHeadStartMs, learning)
-    if (this.accessOfName(name).reason === 'public-import') return this.accessOfName(name)
-
-    const needsCurrent = outageAudience === 'all'
     const held = this.#imagesOf(name).map(({ digest }) => digest)
-    const probing = this.#probes.probe(this.#rootOf(name), { held, learning, needsCurrent })
+    const probing = this.#probes.probe(this.#rootOf(name), { held, learning })
     const early = await upTo(startedMs + registryHeadStartMs - performance.now(), probing)
     const queried = early === undefined || early.result === 'unknown' ? this.#imagesOf(name) : []
     const [first] = queried
-    const needsOutage = needsCurrent && first !== undefined && !this.accessOfName(name, 'obstructed').isOpen
+    const needsOutage = first !== undefined && !this.accessOfName(name, 'obstructed').isOpen
     const outage = needsOutage ? this.witnesses.confirm(first, endMs - performance.now()) : undefined
     const peerQuery = this.#learn(queried, 'cluster', 'outage')
     const peerEvidence = upTo(peerEvidenceWaitMs, peerQuery)
     const { result, cause, problem } = await probing
-    if (result !== 'unknown') {
-      const state = result === 'given' ? 'serves' : result === 'no-upstream' ? undefined : 'withholds'
-      return this.accessOfName(name, state)
-    }
+    if (result !== 'unknown') return this.accessOfName(name)
     await peerEvidence
     if (!this.accessOfName(name, 'down').isOpen) await upTo(endMs - performance.now(), peerQuery)
     const checked = await outage
@@ -266,7 +223,7 @@ export class OpenImages {
     const access = this.accessOfName(name, state)
     if (first !== undefined && (access.reason === 'unverified' || checked === 'up-for-peer'))
       this.unverified.add(first, problem)
-    if (access.isOpen && access.reason === 'air-gapped') this.#noteAirGap(name.registry)
+    if (access.reason === 'air-gapped') this.#noteAirGap(name.registry)
     return { hasProbeFailed: true, ...access }
   }
 
@@ -325,34 +282,8 @@ export class OpenImages {
   }
 
   #learn(images: readonly HeldImage[], audience: Audience, purpose?: EvidenceQuery['purpose']) {
-    const some = images.slice(0, maxBackgroundRequests)
+    const some = images.slice(0, maxQueriedBuilds)
     return Promise.all(some.map((image) => this.peers.learn(image, audience, purpose)))
-  }
-
-  /** The whole repository may have become private. The holders' evidence shows which refusals are news to them. */
-  async #recheckTags({ registry, repository }: ManifestName): Promise<void> {
-    const key = `${registry}/${repository}`
-    if (this.#rechecking.has(key)) return
-    this.#rechecking.add(key)
-    for (const image of this.#tagged(registry, repository).slice(0, maxRecheckedTags)) {
-      await this.peers.learn(image, 'holders')
-      if (this.accessOf(image).reason !== 'public') continue
-      if (!isDecisive(await this.#probes.verify(image, { held: [image.digest] }))) break
-    }
-    this.#rechecking.delete(key)
-  }
-
-  #tagged(registry: string, repository: string): HeldImage[] {
-    return this.#options.catalog
-      .tags(registry, repository)
-      .flatMap((reference) => this.#held({ registry, repository, reference }))
-  }
-
-  #probeInBackground(name: ManifestName): void {
-    const held = heldDigests(this.#options.catalog, name)
-    const isImport = held.some((digest) => this.#options.grants.of(byDigest(name, digest)).importProof)
-    if (!isImport && this.#probes.runningCount < maxBackgroundRequests)
-      void this.#probes.probe(name, { held })
   }
 
   #noteAirGap(registry: string): void {

@@ -78,7 +78,7 @@ export class RequestAccess {
       if (imageAccess(settings(), name).isOpen) return true
       if (anonymous) return images.isOpenToAnyClient(name)
       const awaitsOutage = hasJustRefused && settings().outageAudience === 'all'
-      if (awaitsOutage && !images.accessOfName(name, 'withholds').isOpen) return false
+      if (awaitsOutage && !images.accessOfName(name).isOpen) return false
       return images.isOpen(name, boot !== undefined)
     }
     const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))

@@ -18,8 +18,6 @@ import {
 } from './verdict.ts'
 
 const maxParts = 4_096
-/** How long `private: auto` uses a public verdict from an endpoint that this node lacks. */
-const borrowMs = 60_000
 
 /**
  * `holders` know how they obtained an image. `cluster` adds other members, which may have a newer verdict. The `leader` is the holder
@@ -86,28 +84,24 @@ export class SharedEvidence {
         refreshing ??= this.#options.endpoints.refresh(image.registry)
         await refreshing
       }
-      // The recipient of a refusal only repeats it.
-      if (purpose !== 'withdraw') this.#adopt(image, report, askedMs)
+      this.#adopt(image, report, askedMs)
       onReport?.(report)
     })
     return (await Promise.allSettled(reports)).length
   }
 
-  /** Reports this node's evidence, after recording a refusal that the query announces. */
+  /** Reports this node's evidence. */
   report(query: EvidenceQuery): EvidenceReport {
-    const { evidence, grants, settings, clock } = this.#options
+    const { evidence, clock } = this.#options
     const { registry, digest, reference } = query
     const wasReached = evidence.wasReached(registry)
     if (digest === undefined) return { wasReached }
-    if (query.purpose === 'withdraw')
-      grants.record(query, { isPublic: false, isVerified: true, atMs: clock.wallMs() })
     const reported = (name: ManifestName): ReportedVerdict | undefined => {
       const known = evidence.verdict(name)
-      if (known === undefined || known.standing === 'borrowed') return undefined
+      if (known === undefined) return undefined
       const ageMs = Math.max(0, Math.ceil(clock.wallMs() - known.atMs))
       // Another holder must find out for itself, or one blocked node would keep an image from its grant.
-      const mayBeOwn = known.isForbidden === true && settings().mode === 'credentials'
-      if (mayBeOwn) return { isPublic: false, isVerified: false, ageMs }
+      if (known.isForbidden) return { isPublic: false, isVerified: false, ageMs }
       return { ...known, ageMs, source: isProvisional(known) ? undefined : known.source }
     }
     const isTag = !isDigest(reference)
@@ -135,16 +129,14 @@ export class SharedEvidence {
 
   /** A public verdict becomes this node's own only if it has the same endpoint, and so notices the end of the basis. */
   #merge(name: ManifestName, verdict: AccessVerdict): void {
-    const { endpoints, evidence, grants, settings, clock } = this.#options
+    const { endpoints, evidence, grants } = this.#options
     const known = evidence.verdict(name)
-    const isFinal = settings().mode === 'credentials'
     const isNewer = supersedes(verdict, known)
     if (!verdict.isPublic) {
       // Only this node's own request ends a provisional grant.
       if (isNewer && !grants.isProvisional(name)) grants.record(name, verdict)
     } else if (endpoints.stateOf(name.registry, verdict.source) === 'shared') {
-      if (isNewer || (verdict.isVerified && (isFinal || isProvisional(known)))) grants.record(name, verdict)
-    } else if (!isFinal && (known?.standing === 'borrowed' || (isNewer && !known?.isPublic)))
-      grants.record(name, { ...verdict, standing: 'borrowed', untilMs: clock.monotonicMs() + borrowMs })
+      if (isNewer || verdict.isVerified) grants.record(name, verdict)
+    }
   }
 }

@@ -23,12 +23,9 @@ export interface AccessVerdict {
    * Absent while the source of a public verdict is one of this node's endpoints. See rules/verdict-basis.ts.
    *
    * - `provisional`: from an earlier release, or from the grant through which this node has pulled the image.
-   * - `borrowed`: a peer's, from an endpoint that this node lacks. It is neither stored nor passed on.
    * - `ended`: its endpoint is gone. It is kept because a hosts.toml may be incomplete for a moment.
    */
-  readonly standing?: 'provisional' | 'borrowed' | 'ended' | undefined
-  /** The monotonic time at which a `borrowed` verdict ends. */
-  readonly untilMs?: number | undefined
+  readonly standing?: 'provisional' | 'ended' | undefined
 }
 
 export function keyOf({ registry, repository, reference }: ManifestName): string {

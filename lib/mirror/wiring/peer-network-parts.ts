@@ -101,7 +101,7 @@ export interface PeerNetwork extends Service {
   readonly integrity: IntegrityService
   readonly quarantine: QuarantineService
   readonly flights: FlightsService
-  /** Classifies repositories for `private: auto`. */
+  /** Decides which images are private. */
   readonly imageAccess: Pick<
     ImageAccessService,
     'settings' | 'basisOf' | 'grantsOf' | 'absent' | 'images' | 'requests' | 'unverified' | 'neverResponded'

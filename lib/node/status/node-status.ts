@@ -94,7 +94,7 @@ function privateOf({ settings, mirror }: StatusSources): Pick<StatusView, 'priva
   return {
     private: {
       images: 'auto',
-      ...(mode === 'credentials' && { mode }),
+      mode,
       open: [...new Set([...withoutRule, ...(network?.imageAccess.absent() ?? [])])].sort(),
     },
   }

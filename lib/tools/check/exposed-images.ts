@@ -31,7 +31,7 @@ export async function exposedImagesResult(
   const { access } = resolveConfig(config)
   if (access.mode !== 'list') return undefined
   // These images are open only because the list omits them.
-  const withoutList = { ...access, mode: 'auto', listed: [] } as const
+  const withoutList = { ...access, mode: 'credentials', listed: [] } as const
   const images = (await oneImagePerRepository(ops)).filter(
     (image) => imageAccess(access, image).isOpen && !imageAccess(withoutList, image).isOpen,
   )

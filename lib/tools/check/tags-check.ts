@@ -38,7 +38,7 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
         : `${registry}: peers resolve tags without a check: ${why}`
     lines.push({ what, ...ok(detail) })
   })
-  // With `private: auto`, private-check.ts reports the registries with unknown hosts.
+  // With `private: credentials`, private-check.ts reports the registries with unknown hosts.
   const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
   if (unknownHosts !== undefined && resolveConfig(config).access.mode === 'list')
     lines.push({ what, ...warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts) })

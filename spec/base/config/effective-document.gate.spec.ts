@@ -97,7 +97,7 @@ const documents = some<ConfigDocument>({
   'disable-default-endpoint': fc.boolean(),
   manageHosts: fc.boolean(),
   removeHostsAtStop: fc.boolean(),
-  private: fc.constantFrom('auto', 'a.io', ['docker.io/me', 'https://B.io:5000/'], []),
+  private: fc.constantFrom('credentials', 'a.io', ['docker.io/me', 'https://B.io:5000/'], []),
   resolveTags: byRegistry(fc.constantFrom(true, false, 'current' as const)),
   flights: byRegistry(fc.boolean()),
   flightPatience: duration(500, 20_000),

@@ -37,13 +37,13 @@ describe('private', () => {
     }
     assert.deepEqual(read('credentials\npublic: {duringOutage: true}'), ['credentials', 'auto', true])
     assert.deepEqual(read('credentials\npublic: {imports: false}'), ['credentials', 'auto', false])
-    assert.deepEqual(read('auto'), ['auto', 'auto', false])
   })
 
   for (const [written, message] of [
     ['mycompany', /^c\.yaml:1:10: private .*on Docker Hub it is docker\.io\/mycompany;/],
     ['[mycompany/app]', /^c\.yaml:1:11: .* docker\.io\/mycompany\/app;/],
-    ['[auto]', /^c\.yaml:1:11: .* private: auto/],
+    ['[auto]', /^c\.yaml:1:11: .* private: credentials/],
+    ['auto', /the value auto of private has been removed/],
     ['["*"]', /^c\.yaml:1:11: private\[0\] .*"\*"/],
     ['true', /private must be .*, not true/],
   ] as const) {

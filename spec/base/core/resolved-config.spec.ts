@@ -14,7 +14,6 @@ it('resolves each access setting, and announces it with the hash of earlier rele
       'all',
       '143375064dc641ee',
     ],
-    [{ private: 'auto', public: { repositories: ['a.test/open'] } }, 'auto', 'none', 'c3610ab29168be37'],
     [
       { private: 'credentials', public: { duringOutage: 'namespaces' } },
       'credentials',

@@ -112,7 +112,7 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
     const grants = new Grants({ catalog, evidence, settings, clock })
     const client = cleanup.use(Object.assign(new ObservedClient(hosts), { probes }))
     const onChange = () => grants.update()
-    const endpoints = new Endpoints({ client, evidence, clock, log, isLocal: isLocalHost, onChange })
+    const endpoints = new Endpoints({ client, evidence, log, isLocal: isLocalHost, onChange })
     const images: OpenImages = new OpenImages({
       endpoints,
       catalog,

@@ -9,22 +9,21 @@ const startCredentials = (script: Script) => startWorld(script, { imports: true 
 const imageOf = (tag: string) => ({ ...nameOf(tag), digest: digestOf(tag) })
 
 describe("an endpoint's grant", () => {
-  for (const mode of ['credentials', 'auto'] as const)
-    it(`ends with that endpoint on every holder, even in an outage, in the mode ${mode}`, async () => {
-      await using world = await startCredentials((_, host) => (host === 1 ? 200 : 401))
-      Object.assign(world.state, { hostCount: 2, private: mode })
-      const nodes = [await world.start({ holds: ['app:1'] }), await world.start({ holds: ['app:1'] })]
-      const areOpen = () => Promise.all(nodes.map(({ isOpen }) => isOpen()))
-      await world.run(20_000)
-      world.later(503)
-      assert.deepEqual(await areOpen(), [true, true])
-      world.later(503).hostCount = 1
-      await world.run(1_000)
-      assert.deepEqual(await areOpen(), [false, false])
-      world.later(503).hostCount = 2
-      await world.run(1_000)
-      assert.deepEqual(await areOpen(), [true, true], 'the endpoint has returned')
-    })
+  it('ends with that endpoint on every holder, even in an outage', async () => {
+    await using world = await startCredentials((_, host) => (host === 1 ? 200 : 401))
+    world.state.hostCount = 2
+    const nodes = [await world.start({ holds: ['app:1'] }), await world.start({ holds: ['app:1'] })]
+    const areOpen = () => Promise.all(nodes.map(({ isOpen }) => isOpen()))
+    await world.run(20_000)
+    world.later(503)
+    assert.deepEqual(await areOpen(), [true, true])
+    world.later(503).hostCount = 1
+    await world.run(1_000)
+    assert.deepEqual(await areOpen(), [false, false])
+    world.later(503).hostCount = 2
+    await world.run(1_000)
+    assert.deepEqual(await areOpen(), [true, true], 'the endpoint has returned')
+  })
 
   for (const status of [404, 401])
     it(`returns with its dead endpoint after another one has responded ${status}, also after a restart`, async () => {
@@ -76,20 +75,18 @@ describe("an import's grant", () => {
 })
 
 describe('a registry without endpoints', () => {
-  for (const mode of ['credentials', 'auto'] as const)
-    it(`keeps its refused and unknown images private, and its served ones public, in the mode ${mode}`, async () => {
-      await using world = await startCredentials((image) => (image === 'app:1' ? 200 : 401))
-      world.state.private = mode
-      const holds = ['app:2', 'app:1']
-      const before = await world.start({ holds })
-      await world.run(2_000)
-      world.later(503).hostCount = 0
-      const { isOpen } = await world.restartAlone(before, [...holds, 'moved:1'])
-      assert.deepEqual(
-        [await isOpen('1'), await isOpen('2'), await isOpen(digestOf('3'))],
-        [true, false, false],
-      )
-    })
+  it('keeps its refused and unknown images private, and its served ones public', async () => {
+    await using world = await startCredentials((image) => (image === 'app:1' ? 200 : 401))
+    const holds = ['app:2', 'app:1']
+    const before = await world.start({ holds })
+    await world.run(2_000)
+    world.later(503).hostCount = 0
+    const { isOpen } = await world.restartAlone(before, [...holds, 'moved:1'])
+    assert.deepEqual(
+      [await isOpen('1'), await isOpen('2'), await isOpen(digestOf('3'))],
+      [true, false, false],
+    )
+  })
 })
 
 describe('the stored evidence of version 0.7.0', () => {

@@ -95,7 +95,6 @@ describe("another private repository's blob", () => {
     ],
     ['a client without a certificate', settings, { isAnonymous: true }, {}, 'other-repository'],
     ['a pull that no registry has seen', declared, {}, {}, 'other-repository'],
-    ['private: auto', { private: 'auto' }, {}, {}, 'other-repository'],
     ['a list', { private: [registry] }, {}, {}, 'other-repository'],
   ] as const)
     it(`is ${reason === 'common-layer' ? 'served' : 'refused'} for ${situation}`, () =>

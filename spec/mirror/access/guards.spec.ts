@@ -26,7 +26,7 @@ it('a node that alone is cut off confirms no outage', async () => {
   assert.equal(await (await world.start({ isCutOff: true })).images.confirmOutage(image), false)
 })
 
-for (const mode of ['auto', 'credentials', ['a.io']] as const)
+for (const mode of ['credentials', ['a.io']] as const)
   it(`with private: ${mode}, an outage opens nothing to a client without a certificate`, async () => {
     await using world = await startWorld(401, { duringOutage: true })
     world.state.private = mode
@@ -36,17 +36,15 @@ for (const mode of ['auto', 'credentials', ['a.io']] as const)
     assert.deepEqual([await isOpen(), await images.isOpenToAnyClient(nameOf('1'))], [true, false])
   })
 
-for (const mode of ['auto', 'credentials'] as const)
-  it(`with private: ${mode}, one private build closes its repository, and makes a disputed tag depend on the build`, async () => {
-    await using world = await startWorld((name) => (name.endsWith(':1') ? 200 : 401))
-    world.state.private = mode
-    // The newest image is checked first, and a refusal postpones the rest of its repository.
-    const { images } = await world.start({ holds: ['app:2', 'app:1', 'disputed:2', 'disputed:1'] })
-    await world.run(20_000)
-    assert.equal(images.isOpenRepository('a.io', 'app'), false)
-    assert.equal(images.accessOfName(nameOf('1', 'disputed')).isOpen, false)
-    assert.equal(images.dependsOnBuild(nameOf('1', 'disputed')), true)
-  })
+it('one private build closes its repository, and makes a disputed tag depend on the build', async () => {
+  await using world = await startWorld((name) => (name.endsWith(':1') ? 200 : 401))
+  // The newest image is checked first, and a refusal postpones the rest of its repository.
+  const { images } = await world.start({ holds: ['app:2', 'app:1', 'disputed:2', 'disputed:1'] })
+  await world.run(20_000)
+  assert.equal(images.isOpenRepository('a.io', 'app'), false)
+  assert.equal(images.accessOfName(nameOf('1', 'disputed')).isOpen, false)
+  assert.equal(images.dependsOnBuild(nameOf('1', 'disputed')), true)
+})
 
 it('an air gap ends with a new endpoint, with unreadable hosts, and with any refusal', async () => {
   await using world = await startWorld(401)

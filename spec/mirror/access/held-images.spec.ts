@@ -89,14 +89,4 @@ describe('background classification of held images', () => {
     await world.run(80_000)
     assert.deepEqual(holds.map(isPublic), [false, true])
   })
-
-  it('notices within a day that an image has become private', async () => {
-    await using world = await startWorld(200)
-    world.state.private = 'auto'
-    const { isPublic } = await world.start({ holds: ['app:1'] })
-    await world.run(stepIntervalMs)
-    Object.assign(world.state, { script: 401, ms: 86_400_000 })
-    await world.run(stepIntervalMs)
-    assert.equal(isPublic('app:1'), false)
-  })
 })

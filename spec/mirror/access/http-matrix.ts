@@ -64,7 +64,6 @@ const closed: Served = {
 }
 const open = { repositories: [`${registry}/open`, otherRegistry] }
 const list = { private: [`${registry}/team`] }
-const auto = { private: 'auto', public: open }
 const credentials = (exceptions = {}) => ({ ...installed, public: { ...open, ...exceptions } })
 const byNamespace = { ...installedSettings, ...credentials(installedSettings.public) }
 const declared = credentials({ repositories: [`${registry}/team`] })
@@ -89,7 +88,11 @@ export const mainRules: readonly Rule[] = [
 ]
 
 export const furtherRules: readonly Rule[] = [
-  ['without private images', { keys: {}, statuses: [401, 401] }, { withoutCertificate: all, publicKey: all }],
+  [
+    'without private images',
+    { keys: { private: [] }, statuses: [401, 401] },
+    { withoutCertificate: all, publicKey: all },
+  ],
   ['on the private list', { keys: list, statuses: [200, 200] }, closed],
   [
     'in a public repository',
@@ -114,11 +117,10 @@ export const furtherRules: readonly Rule[] = [
     { secondEntry: resolutions },
   ],
   [
-    'that is public under auto',
-    { keys: auto, statuses: [200, 200] },
-    { containerd: all, newNode: all, publicKey: all },
+    'that is public',
+    { keys: credentials(), statuses: [200, 200] },
+    { containerd: pull, newNode: pull, publicKey: all },
   ],
-  ['that is no longer public under auto', { keys: auto, statuses: [200, 401] }, closed],
   [
     'from an import',
     { keys: credentials(), statuses: [401, 401], isImport: true },
@@ -129,7 +131,11 @@ export const furtherRules: readonly Rule[] = [
     { keys: credentials({ imports: false }), statuses: [401, 401], isImport: true },
     closed,
   ],
-  ['from an air-gapped import', { keys: auto, statuses: [503, 503], isImport: true }, { containerd: all }],
+  [
+    'from an air-gapped import',
+    { keys: credentials(), statuses: [503, 503], isImport: true },
+    { containerd: pull },
+  ],
   [
     'that is public in an outage, without one',
     { keys: credentials({ duringOutage: true }), statuses: [401, 401] },

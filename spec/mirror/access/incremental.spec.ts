@@ -41,7 +41,7 @@ const steps = fc.array(
   { minLength: 10, maxLength: 25 },
 )
 
-function startNode(mode: string, dataDir: string) {
+function startNode(dataDir: string) {
   const groups = new Map<string, readonly object[]>()
   const replace = (all: readonly object[], group: string) => void groups.set(group, all)
   const catalog = {
@@ -50,7 +50,7 @@ function startNode(mode: string, dataDir: string) {
     setMarks: replace,
     setTagNotes: replace,
   }
-  const settings = resolvedAccess(parseConfig(`private: ${mode}`, '/x/config.yaml', { hostname: 'h' }))
+  const settings = resolvedAccess(parseConfig('private: credentials', '/x/config.yaml', { hostname: 'h' }))
   const evidence = new Evidence(dataDir, quiet)
   const grants = new Grants({ catalog, evidence, clock, settings: () => settings })
   const notes = new TagNotes({
@@ -87,8 +87,8 @@ function startNode(mode: string, dataDir: string) {
 it('after any changes of names and verdicts, a complete pass changes no grant or tag note', async () => {
   await using dir = await tempFolder('incremental')
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom('auto', 'credentials'), steps, async (mode, all) => {
-      const node = startNode(mode, dir.path)
+    fc.asyncProperty(steps, async (all) => {
+      const node = startNode(dir.path)
       node.rescan()
       node.grants.withheld(registry)
       const empty = node.announced()

@@ -22,7 +22,7 @@ describe('the public settings', () => {
     assert.deepEqual(world.state.requests, [])
   })
 
-  for (const setting of ['auto', ['a.io']] as const)
+  for (const setting of ['credentials', ['a.io']] as const)
     it(`duringOutage: opens and logs a private image only while the registry is down, with private: ${setting}`, async () => {
       await using world = await startWorld(401, { duringOutage: true })
       world.state.private = setting

@@ -3,5 +3,5 @@ import { holdsReleased } from '../../support/released-fixtures.ts'
 
 holdsReleased('access', {
   query: { read: decodeQuery, write: encodeQuery },
-  report: { read: decodeReport },
+  report: { read: decodeReport, ignored: ['importProof'] },
 })

@@ -74,14 +74,20 @@ describe('starling check for private images', () => {
       /^PRIVATE_EXPOSED .* a\.test\/sso\/app, a\.test\/team\/app from/,
     )
     assert.match(await said('private: [a.test/team]', mirrors, held), /pull a\.test\/sso\/app from/)
-    assert.doesNotMatch(await said('private: auto', mirrors, held), /PRIVATE_EXPOSED/)
+    assert.doesNotMatch(await said('private: credentials', mirrors, held), /PRIVATE_EXPOSED/)
     assert.equal(await said('private: []', mirrors, ['open/app']), '')
   })
 
   it("names public.repositories if every pull carries the node's credentials", async () => {
     const mirrors = `{endpoint: ["${endpoint}"]}}\nconfigs: {"${new URL(endpoint).host}": {auth: {username: a, password: b}}`
-    assert.match(await said('private: auto', mirrors), /PRIVATE_NODE_CREDENTIALS .*public\.repositories/)
-    assert.doesNotMatch(await said('private: auto\npublic: {repositories: [a.test]}', mirrors), /PRIVATE_/)
+    assert.match(
+      await said('private: credentials', mirrors),
+      /PRIVATE_NODE_CREDENTIALS .*public\.repositories/,
+    )
+    assert.doesNotMatch(
+      await said('private: credentials\npublic: {repositories: [a.test]}', mirrors),
+      /PRIVATE_/,
+    )
   })
 
   it('stops querying a registry that is rate-limiting', async () => {
@@ -112,7 +118,7 @@ describe('starling check for private images', () => {
       await said('private: [a.test]', mirrors),
       new RegExp(`^PRIVATE_UNENFORCEABLE .*${open.source}`),
     )
-    assert.match(await said('private: auto', mirrors), new RegExp(`PRIVATE_EXPOSED .*${open.source}`))
+    assert.match(await said('private: credentials', mirrors), new RegExp(`PRIVATE_EXPOSED .*${open.source}`))
   })
 
   it('reports no open cache before a registry that is open itself', async () => {
@@ -131,7 +137,7 @@ describe('starling check for private images', () => {
       await said(`private: [a.test]\n${off}`, '', [], certsDir),
       /^PRIVATE_UNENFORCEABLE .*a\.test .*disable-default/,
     )
-    assert.match(await said(`private: auto\n${off}`, '', [], certsDir), /PRIVATE_EXPOSED .*a\.test: /)
+    assert.match(await said(`private: credentials\n${off}`, '', [], certsDir), /PRIVATE_EXPOSED .*a\.test: /)
   })
 
   it('warns that the plain port serves no private images', async () =>
@@ -143,11 +149,11 @@ describe('starling check for private images', () => {
   it('warns about a registry that does not respond', async () => {
     const itself = '{endpoint: ["https://a.test"]}'
     assert.match(await said('private: [a.test]', itself), /^PRIVATE_UNVERIFIED .*a\.test .*spelling/)
-    assert.match(await said('private: auto', itself), /^PRIVATE_UNVERIFIED .*a\.test .*HTTPS_PROXY/)
+    assert.match(await said('private: credentials', itself), /^PRIVATE_UNVERIFIED .*a\.test .*HTTPS_PROXY/)
   })
 
   it("warns if containerd's hosts are unknown", async () => {
-    for (const setting of ['[a.test]', 'auto'])
+    for (const setting of ['[a.test]', 'credentials'])
       assert.match(
         await said(`private: ${setting}`, ''),
         /^REGISTRY_HOSTS_UNKNOWN .*a\.test.*\/registries\.yaml$/,

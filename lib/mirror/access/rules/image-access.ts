@@ -16,10 +16,10 @@ export const importProofs = ['confirmed', 'built', 'presumed'] as const
 export type ImportProof = (typeof importProofs)[number]
 
 /**
- * The registry's present response about an image. `withholds` is any response that does not serve it. `down` is an outage for every
- * client, whereas `obstructed` may concern only Starling or this node.
+ * Why the registry gives no verdict on an image now. `down` is an outage for every client, whereas `obstructed` may concern only
+ * Starling or this node.
  */
-export type RegistryState = 'serves' | 'withholds' | 'down' | 'rate-limit' | 'obstructed'
+export type RegistryState = 'down' | 'rate-limit' | 'obstructed'
 
 /** The known facts about one manifest under one repository. An absent fact never opens an image. */
 export interface ImageFacts {
@@ -31,15 +31,13 @@ export interface ImageFacts {
   /** Containerd has no host for the registry, or Starling cannot read the hosts. */
   readonly hosts?: 'none' | 'unknown' | undefined
   readonly hasNeverResponded?: boolean
-  /** A request to a registry that has never responded has failed. */
-  readonly isAbsent?: boolean
   /** Containerd has completed a pull from the registry since Starling lost contact. */
   readonly isUpForContainerd?: boolean
   /** For each pod that may be pulling: whether its namespace has run the repository with the same pull secrets. */
   readonly podRecords?: readonly boolean[] | undefined
   /** Containerd's own result or an operator establishes the outage, so Starling's view of the registry does not matter. */
   readonly isOutageProven?: boolean
-  /** Absent if the registry was not queried for this decision. */
+  /** Absent if the registry has responded, or was not queried for this decision. */
   readonly registryState?: RegistryState | undefined
 }
 
@@ -107,14 +105,14 @@ function forAnyPod(
   const isImport = facts.importProof === 'confirmed' || facts.importProof === 'built'
   if (isImport && sharesImports) return open('public-import')
   const isAirGap = facts.hosts === 'none' && settings.hasWithheld?.(registry) !== true
-  const proven = mode === 'auto' ? byLatestResponse(facts, isAirGap) : byGrant(facts, isAirGap, sharesImports)
+  const proven = byGrant(facts, isAirGap, sharesImports)
   if (proven !== undefined) return proven
   if (facts.verdict !== undefined && outageAudience === 'all') return duringOutage(facts)
   if (facts.importProof !== undefined && !sharesImports) return closed('import-not-shared')
   return closed(facts.verdict === undefined ? 'unverified' : 'private')
 }
 
-/** Whether the operator's list makes a repository private. In the other modes, the registry's responses decide. */
+/** Whether the operator's list makes a repository private. Under `credentials`, the registry's responses decide. */
 export function isListedPrivate(settings: AccessSettings, name: RepositoryName): boolean {
   return settings.mode === 'list' && !imageAccess(settings, name).isOpen
 }
@@ -124,19 +122,6 @@ function byGrant(facts: ImageFacts, isAirGap: boolean, sharesImports: boolean): 
   if (facts.wasServed) return open('public')
   if (isAirGap || (sharesImports && isAirGappedImport(facts))) return open('air-gapped')
   return facts.hosts === 'unknown' ? closed('hosts-unknown') : undefined
-}
-
-/** `private: auto`. */
-function byLatestResponse(facts: ImageFacts, isAirGap: boolean): ImageAccess | undefined {
-  const { hosts, verdict, registryState } = facts
-  // Starling could never learn that its evidence is outdated.
-  if (hosts === 'unknown') return closed('hosts-unknown')
-  // Weak evidence counts only in a failure that no pod can provoke, which excludes a rate limit.
-  const holds = (isStrong = false) =>
-    isStrong ? registryState !== 'withholds' : registryState === 'down' || registryState === 'obstructed'
-  if (verdict?.isPublic) return open('public', holds(verdict.isVerified || hosts === 'none'))
-  if (isAirGap) return open('air-gapped')
-  return isAirGappedImport(facts) ? open('air-gapped', holds(facts.isAbsent)) : undefined
 }
 
 function isAirGappedImport({ importProof, verdict, hasNeverResponded = false }: ImageFacts): boolean {

@@ -16,8 +16,6 @@ export interface BasisFacts {
   readonly source: SourceState
   /** An endpoint of the registry has just been removed. */
   readonly hasLostEndpoint: boolean
-  /** Monotonic. */
-  readonly nowMs: number
 }
 
 /** Returns a public verdict with its present standing, or the same object if that is unchanged. */
@@ -28,10 +26,8 @@ export function reviewed(verdict: AccessVerdict, facts: BasisFacts): AccessVerdi
 
 function standingOf(
   verdict: AccessVerdict,
-  { source, hasLostEndpoint, nowMs }: BasisFacts,
+  { source, hasLostEndpoint }: BasisFacts,
 ): AccessVerdict['standing'] {
-  if (verdict.standing === 'borrowed')
-    return hasLostEndpoint || nowMs >= (verdict.untilMs ?? 0) ? 'ended' : 'borrowed'
   if (source === 'shared') return undefined
   // A verdict of unknown origin outlasts an outage, but not an endpoint on which it may rest.
   if (isProvisional(verdict)) return hasLostEndpoint ? 'ended' : 'provisional'

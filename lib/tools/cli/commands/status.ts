@@ -188,9 +188,8 @@ function tagLines(rules: StatusView['resolveTags'] = {}): string[] {
 
 function privateLines(rule: StatusView['private']): string[] {
   if (rule === undefined) return []
-  const { images, mode, open } = rule
-  const detected = mode === 'credentials' ? 'images that needed credentials' : 'images not known to be public'
-  const what = images === 'auto' ? detected : listSome(images)
+  const { images, open } = rule
+  const what = images === 'auto' ? 'images that needed credentials' : listSome(images)
   const airGapped =
     open.length === 0 ? [] : [`${listSome(open)} counts as air-gapped: any pod can pull its imported images`]
   return [`${what}: the registry authorizes each pull`, ...airGapped]

@@ -1,7 +1,7 @@
 // The rules of docs/concepts/access.md, without any of Starling's code. Timing leaves some outcomes open, so the model distinguishes what
 // must work from what may.
 
-export const modes = ['credentials', 'auto', 'list'] as const
+export const modes = ['credentials', 'list'] as const
 export type Mode = (typeof modes)[number]
 
 /** `locked`: public repositories need credentials too. `refusing`: every request gets a 401. `failing`: a 503. */
@@ -97,7 +97,6 @@ export class Model {
   readonly #past: Holding[] = []
   /** `node image` of each copy that has lost its top layer. */
   readonly #damaged = new Set<string>()
-  #hasRefusedPublic = false
 
   constructor(mode: Mode) {
     this.mode = mode
@@ -138,10 +137,7 @@ export class Model {
     const { repository, image } = name
     if (this.mode === 'list') return !isPrivate(repository) && this.#wasOpen((one) => one.image === image)
     return this.holders(name).some(
-      (one) =>
-        one.mayHaveGrant ||
-        (one.isUnpushed && this.variant.sharesImports) ||
-        (this.mode === 'auto' && this.#isPublic(image)),
+      (one) => one.mayHaveGrant || (one.isUnpushed && this.variant.sharesImports),
     )
   }
 
@@ -247,7 +243,6 @@ export class Model {
 
   setState(state: RegistryState): void {
     this.state = state
-    this.#hasRefusedPublic ||= state === 'locked' || state === 'refusing'
     // A holder may probe an image, or adopt a peer's result, at any time.
     for (const one of this.held.filter(({ image }) => this.#isPublic(image)))
       one.mayHaveGrant ||=
@@ -256,7 +251,7 @@ export class Model {
 
   #isOpen({ repository, isGenuine, grant }: Holding): boolean {
     if (this.mode === 'list') return isGenuine && !isPrivate(repository)
-    return grant === 'served' ? !(this.mode === 'auto' && this.#hasRefusedPublic) : grant !== undefined
+    return grant !== undefined
   }
 
   #isPublished(image: number): boolean {

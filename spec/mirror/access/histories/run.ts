@@ -83,11 +83,11 @@ export function settingsOf(
   variant = defaultVariant,
 ) {
   const listed = registries.flatMap((registry) => privatePrefixes.map((prefix) => `${registry}/${prefix}`))
-  const imports = mode === 'auto' || !variant.sharesImports ? { imports: variant.sharesImports } : undefined
+  const imports = variant.sharesImports ? undefined : { imports: false }
   return {
     ...base,
     private: mode === 'list' ? listed : mode,
-    // The other modes stand for clusters that are older than the installer's exceptions.
+    // A list stands for clusters that are older than the installer's exceptions.
     public: mode === 'credentials' && base.public ? { ...base.public, ...imports } : imports,
     'disable-default-registry-endpoint': variant.disablesDefaultEndpoint,
   }

@@ -20,8 +20,8 @@ export interface HistorySoak {
   readonly release?: string | undefined
 }
 
-/** The recommended mode gets every second seed. */
-const modeOf = (seed: number): Mode => modes[[0, 1, 0, 2][seed % 4] ?? 0] as Mode
+/** The default mode gets three of four seeds. */
+const modeOf = (seed: number): Mode => modes[[0, 0, 0, 1][seed % 4] ?? 0] as Mode
 
 /** Runs histories with consecutive seeds. Resolves to true if none has a finding. */
 export async function soakHistories(
@@ -31,7 +31,7 @@ export async function soakHistories(
   await using real = isSimulated
     ? undefined
     : await startRealWorld(
-        'auto',
+        'credentials',
         await (release ? releasedBin(release) : builtBin()),
         release ? {} : installedSettings,
       )

@@ -11,7 +11,6 @@ import { type GivenAccess, resolvedAccess } from '../../../support/access-settin
 
 const name = { registry: 'r.test', repository: 'team/app' }
 const list = { private: ['r.test/team'] }
-const auto = { private: 'auto' } as const
 const credentials = { private: 'auto', privateMode: 'credentials' } as const
 const except = (settings: GivenAccess, exceptions: Partial<GivenAccess['public']>): GivenAccess => ({
   ...settings,
@@ -19,7 +18,6 @@ const except = (settings: GivenAccess, exceptions: Partial<GivenAccess['public']
 })
 
 const served = { verdict: { isPublic: true, isVerified: true } }
-const unverified = { verdict: { isPublic: true, isVerified: false } }
 const refused = { verdict: { isPublic: false, isVerified: true } }
 const down = { registryState: 'down' } as const
 const offlineImport = { importProof: 'presumed', hasNeverResponded: true } as const
@@ -75,21 +73,7 @@ table('with public.imports', except(credentials, { imports: true }), [
   [{ ...offlineImport, ...refused }, 'closed', 'private'],
 ])
 
-table('with private: auto', auto, [
-  [served, 'open', 'public'],
-  [{ ...refused, wasServed: true }, 'closed', 'private'],
-  [{ ...served, registryState: 'withholds' }, 'closed', 'public'],
-  [{ ...served, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
-  [{ ...unverified, ...down }, 'open', 'public'],
-  [{ ...unverified, registryState: 'obstructed' }, 'open', 'public'],
-  [{ ...unverified, registryState: 'rate-limit' }, 'closed', 'public'],
-  [{ ...unverified, hosts: 'none' }, 'open', 'public'],
-  [{ hosts: 'none' }, 'open', 'air-gapped'],
-  [offlineImport, 'closed', 'air-gapped'],
-  [{ ...offlineImport, isAbsent: true }, 'open', 'air-gapped'],
-])
-
-for (const [mode, settings] of Object.entries({ list, auto, credentials }))
+for (const [mode, settings] of Object.entries({ list, credentials }))
   table(`with public.duringOutage in the mode ${mode}`, except(settings, { duringOutage: true }), [
     [{ ...refused, ...down }, 'open', 'public-during-outage'],
     [{ ...refused, registryState: 'obstructed' }, 'closed', 'public-during-outage'],

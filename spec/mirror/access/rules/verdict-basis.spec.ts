@@ -7,7 +7,6 @@ import {
 } from '../../../../lib/mirror/access/rules/verdict-basis.ts'
 
 const served = { isPublic: true, isVerified: true, atMs: 1, source: 'host' }
-const borrowed = { standing: 'borrowed', untilMs: 10 } as const
 
 for (const [fields, facts, standing] of [
   [{}, {}, 'ended'],
@@ -18,20 +17,22 @@ for (const [fields, facts, standing] of [
   [{ standing: 'provisional' }, {}, 'provisional'],
   [{ source: undefined }, {}, 'provisional'],
   [{ source: undefined }, { hasLostEndpoint: true }, 'ended'],
-  [borrowed, {}, 'borrowed'],
-  [borrowed, { nowMs: 10 }, 'ended'],
-  [borrowed, { hasLostEndpoint: true }, 'ended'],
 ] as const)
   it(`a public verdict is ${standing ?? 'valid'} with ${JSON.stringify([fields, facts])}`, () => {
     const verdict = { standing: undefined, ...served, ...fields }
-    const result = reviewed(verdict, { source: 'absent', hasLostEndpoint: false, nowMs: 9, ...facts })
+    const result = reviewed(verdict, { source: 'absent', hasLostEndpoint: false, ...facts })
     assert.equal(result.standing, standing)
     assert.equal(result === verdict, standing === verdict.standing)
   })
 
 it('only a verified public verdict with a source counts as served by an endpoint', () => {
   assert.equal(isServedByEndpoint(served), true)
-  for (const fields of [{ isPublic: false }, { isVerified: false }, { source: undefined }, borrowed])
+  for (const fields of [
+    { isPublic: false },
+    { isVerified: false },
+    { source: undefined },
+    { standing: 'provisional' } as const,
+  ])
     assert.equal(isServedByEndpoint({ ...served, ...fields }), false)
 })
 
