@@ -14,7 +14,7 @@
 // | generated       | A generated file without lines of the operator's     | No file, and perhaps no directory |
 
 import { type FoundFolder, type HostsLink, type HostsText, hostOfFolder } from './hosts-lookup.ts'
-import { beforeOf, hasChecksum, linesOf, markPattern, ownerOf, recordOf, textHash } from './hosts-toml.ts'
+import { beforeOf, hasChecksum, isUnmarked, ownerOf, recordOf, textHash } from './hosts-toml.ts'
 import { operatorLink, standInName, standInTarget } from './link-paths.ts'
 import { operatorText, unmarkedText } from './operator-text.ts'
 import { defaultUrlOf } from './registry-hosts.ts'
@@ -35,8 +35,6 @@ export interface ReadFolder extends Pick<FoundFolder, 'folder' | 'files' | 'prob
   /** Containerd reads nothing in the directory apart from hosts.toml. See ignored-files.ts. */
   readonly isBare?: boolean
   readonly hasMarker?: boolean
-  /** Starling created the directory, although version 0.13.0 has since recorded it as the operator's. */
-  readonly isMisjudged?: boolean
   /** The directory's own change time. */
   readonly changedMs?: number
 }
@@ -69,28 +67,22 @@ export function originOf(dir: ReadFolder): FolderOrigin {
     return { kind: 'linkedDirectory', link, hasStandIn: link.text !== directoryLink.text, original }
   }
   if (hostsLink !== undefined) return { kind: 'linkedFile', link: hostsLink, original }
-  const isEmptied = hosts === 'absent' && dir.isBare && (dir.hasMarker || dir.isMisjudged)
+  const isEmptied = hosts === 'absent' && dir.isBare && dir.hasMarker
   return isEmptied ? { kind: 'emptied' } : { kind: 'untouched', original }
 }
 
 function originOfGenerated(dir: ReadFolder, file: ReadFile): FolderOrigin {
-  const { folder, backup, backupLink, isBare = false, isMisjudged = false } = dir
+  const { folder, backup, backupLink, isBare = false } = dir
   const [record, before] = [recordOf(file.text), beforeOf(file.text)]
   const original = withoutOverlay(file, folder, backup)
-  const generated = { kind: 'generated', isCreated: isBare && (before === 'nothing' || isMisjudged) } as const
-  // Versions up to 0.12.0 write no record, and keep the operator's lines only in the backup.
-  if (record === undefined) {
-    if (ownerOf(file.text) !== 'ours') return { kind: 'edited', original }
-    if (backupLink !== undefined) return { kind: 'overLink', link: backupLink, original: backup }
-    return backup === undefined ? generated : { kind: 'overFile', original: backup }
-  }
+  if (record === undefined) return { kind: 'edited', original }
   const target = standInTarget(folder)
   const isCopy = folder !== (target === undefined ? record.directory : standInName(record.directory, target))
   const isLink = before === 'file' && backupLink !== undefined && record.isLink
   // If the operator has copied a generated file from another directory, it counts as an edit. The exception is a file that replaced a
   // link, because the copy of the directory also contains the backup of that link.
   if (textHash(original.text) !== record.hash || (isCopy && !isLink)) return { kind: 'edited', original }
-  if (before !== 'file') return generated
+  if (before !== 'file') return { kind: 'generated', isCreated: isBare && before === 'nothing' }
   if (isLink) return { kind: 'overLink', link: backupLink, original: backup }
   // Another program may have opened the operator's file before Starling replaced it. The backup is a hard link to that file, so that
   // program's write changes the backup. A backup that is newer than the generated file therefore has the operator's latest text.
@@ -101,10 +93,8 @@ function originOfGenerated(dir: ReadFolder, file: ReadFile): FolderOrigin {
 /** The operator's lines of a file. */
 function withoutOverlay(file: HostsText, folder: string, backup?: HostsText): HostsText {
   if (ownerOf(file.text) === 'foreign') return file
-  const record = recordOf(file.text)
-  if (record === undefined && !linesOf(file.text).some((line) => markPattern.test(line)))
-    return { text: unmarkedText(file.text, backup?.text), mode: file.mode }
-  return { text: recovered(file.text, folder).text, mode: record?.mode ?? file.mode }
+  if (isUnmarked(file.text)) return { text: unmarkedText(file.text, backup?.text), mode: file.mode }
+  return { text: recovered(file.text, folder).text, mode: recordOf(file.text)?.mode ?? file.mode }
 }
 
 function recovered(text: string, folder: string) {

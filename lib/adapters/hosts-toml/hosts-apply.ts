@@ -5,7 +5,7 @@ import { readdir, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { diskError, type HostsDisk } from './hosts-disk.ts'
-import { folderMarkerName, keptName, readHostsFile, statOf } from './hosts-folder.ts'
+import { readHostsFile, statOf } from './hosts-folder.ts'
 import type { FoundFolder, HostsText } from './hosts-lookup.ts'
 import { type HostsOperation, mustOpen } from './hosts-plan.ts'
 import { isCertificateName } from './hosts-read.ts'
@@ -13,6 +13,7 @@ import { makeCertsDir, replaceLink, scratchIn, writeAtomically } from './hosts-s
 import { fileName } from './hosts-toml.ts'
 import { removeCreated } from './ignored-files.ts'
 import { standInLink } from './link-paths.ts'
+import { folderMarkerName, keptName } from './own-names.ts'
 import { linkFiles } from './stand-ins.ts'
 
 /** Another program has changed the directory since it was read. */

@@ -62,7 +62,7 @@ export async function refusedPulls(
   return { reason, isForeign }
 }
 
-/** Finds a file that Starling 0.1 generated without `server`, in a directory that the K3s fork reads. */
+/** Finds a generated file without `server`, in a directory that the K3s fork reads. */
 function missingFallback(certsDir: string, found: readonly FoundFolder[]): RefusedPulls | undefined {
   for (const state of found) {
     const owner = typeof state.hosts === 'object' ? ownerOf(state.hosts.text) : 'foreign'

@@ -55,7 +55,7 @@ export interface FoundFolder {
    * since then, so the next update discards the edit.
    */
   readonly isOverruled?: boolean | undefined
-  /** The directory has the mode 0700, with which versions up to 0.13.0 created theirs. */
+  /** The directory has the mode 0700. */
   readonly isClosed?: boolean | undefined
   /** The containerd fork of K3s and RKE2 reads this directory. */
   readonly isK3s?: boolean

@@ -1,7 +1,7 @@
 // Determines what each directory has without Starling, from its own origin and those of the directories that it depends on.
 
 import { basename } from 'node:path'
-import { type FolderOrigin, originOf, type ReadFolder } from './folder-origin.ts'
+import type { FolderOrigin, ReadFolder } from './folder-origin.ts'
 import {
   byFolder,
   type FoundFolder,
@@ -14,6 +14,7 @@ import { readCertificates } from './hosts-read.ts'
 import { beforeOf, inheritedText, recordOf } from './hosts-toml.ts'
 import { k3sHeader } from './k3s-rules.ts'
 import { standInTarget } from './link-paths.ts'
+import { type MigratedFolder, migratedOrigin } from './migration.ts'
 
 type State = FoundFolder & {
   /** The operator has changed the file since Starling generated it. */
@@ -21,12 +22,22 @@ type State = FoundFolder & {
 }
 
 /** Omits the stand-ins, whose changes count for the directories that they represent. */
-export function withOriginals(read: readonly ReadFolder[], isK3s: boolean): FoundFolder[] {
+export function withOriginals(read: readonly MigratedFolder[], isK3s: boolean): FoundFolder[] {
   const own = read.map((dir): State => {
     const { folder, hosts, files, problem, isClosed } = dir
     const liveLink = (dir.directoryLink ?? dir.hostsLink)?.text
     const backup = dir.backupLink === undefined ? dir.backup?.text : undefined
-    return { folder, hosts, files, problem, isClosed, isK3s, liveLink, backup, ...factsOf(originOf(dir)) }
+    return {
+      folder,
+      hosts,
+      files,
+      problem,
+      isClosed,
+      isK3s,
+      liveLink,
+      backup,
+      ...factsOf(migratedOrigin(dir)),
+    }
   })
   const states = withoutInherited(own, read)
   const regular = states.filter(({ folder }) => standInTarget(folder) === undefined)

@@ -198,7 +198,6 @@ function render(
     record: { directory: folder, node, ...record },
     mirrorUrl,
     tls,
-    isHiddenFromOldVersions: link?.isDirectory === true,
   })
   // The operator's file may have credentials that only the mode of its directory hides. Every user can enter the directories that
   // Starling creates, so a file there that may have credentials needs a secret mode of its own.

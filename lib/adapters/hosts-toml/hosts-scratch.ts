@@ -5,8 +5,9 @@ import { readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { ignoreMissing, systemErrorCode } from '../../base/core/errors.ts'
 import type { HostsDisk } from './hosts-disk.ts'
-import { createdMarkerName, scratchPrefix, statOf } from './hosts-folder.ts'
+import { statOf } from './hosts-folder.ts'
 import type { HostsText } from './hosts-lookup.ts'
+import { createdMarkerName, scratchPrefix } from './own-names.ts'
 
 /** Runs just before the rename, and cancels it by throwing. */
 type Check = () => Promise<void>

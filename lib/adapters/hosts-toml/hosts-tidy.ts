@@ -6,22 +6,15 @@ import { ignoreMissing, type StarlingError } from '../../base/core/errors.ts'
 import { isProbeName } from '../../base/core/probe-name.ts'
 import { isUnchanged } from './hosts-apply.ts'
 import { diskError, type HostsDisk } from './hosts-disk.ts'
-import {
-  asideOwner,
-  createdMarkerName,
-  folderMarkerName,
-  isBackupName,
-  keptName,
-  readHosts,
-  statOf,
-} from './hosts-folder.ts'
+import { readHosts } from './hosts-folder.ts'
 import type { FoundFolder } from './hosts-lookup.ts'
 import { standInOf } from './hosts-originals.ts'
 import { isAbandoned, removeAtomically, scratchOwner } from './hosts-scratch.ts'
-import { recordOf } from './hosts-toml.ts'
 import { returnEntries } from './ignored-files.ts'
 import { standInTarget } from './link-paths.ts'
-import { copyNames, oldLinkNames } from './mirror-files.ts'
+import { isSurplusBackup, mentions, openCertsDir, unusedTlsLinks } from './migration.ts'
+import { copyNames } from './mirror-files.ts'
+import { asideOwner, folderMarkerName, isBackupName } from './own-names.ts'
 import { passOnFiles } from './stand-ins.ts'
 
 /** Runs `act` for each regular subdirectory, and returns its errors. */
@@ -89,27 +82,18 @@ export async function tidyHosts(
     for (const name of unused) await disk.removeFile(join(dir, name))
     if (state.isCreated && !names.includes(folderMarkerName))
       await disk.writeNew(join(dir, folderMarkerName), '', 0o600)
-    if (!mentions(state, oldLinkNames))
-      tlsFiles.push(...oldLinkNames.filter((name) => names.includes(name)).map((name) => join(dir, name)))
+    tlsFiles.push(...unusedTlsLinks(state, names).map((name) => join(dir, name)))
   })
-  // Versions up to 0.13.0 created `certs.d` with this mode.
-  if (present.includes(createdMarkerName) && (((await statOf(certsDir))?.mode ?? 0) & 0o777) === 0o700)
-    await disk.openFolder(certsDir).catch((error) => errors.push(diskError(error, certsDir)))
+  await openCertsDir(certsDir, present, disk).catch((error) => errors.push(diskError(error, certsDir)))
   if (tlsFiles.length > 0) await disk.settle()
   for (const path of tlsFiles)
     await disk.removeTree(path).catch((error) => errors.push(diskError(error, path)))
   return errors
 }
 
-/** A file that Starling cannot read may name them too. */
-const mentions = ({ hosts, problem }: FoundFolder, names: readonly string[]) =>
-  problem !== undefined || (typeof hosts === 'object' && names.some((name) => hosts.text.includes(name)))
-
-function isUnused(name: string, { isReplaced, isCreated, original, link, hosts }: FoundFolder): boolean {
+function isUnused(name: string, state: FoundFolder): boolean {
+  const { isReplaced, isCreated, original, link } = state
   if (name === folderMarkerName) return !isCreated
-  if (!isBackupName(name)) return false
-  const isNeeded = isReplaced === true && (original !== undefined || link !== undefined)
-  // The file of an earlier version may still depend on a numbered backup.
-  const isOld = typeof hosts === 'object' && recordOf(hosts.text) === undefined
-  return !isNeeded || (name !== keptName && !isOld)
+  const needsBackup = isReplaced === true && (original !== undefined || link !== undefined)
+  return isBackupName(name) && (!needsBackup || isSurplusBackup(name, state))
 }

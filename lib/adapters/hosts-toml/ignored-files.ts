@@ -7,9 +7,10 @@ import { randomBytes } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import type { HostsDisk } from './hosts-disk.ts'
-import { asideOwner, asidePrefix, isOwnName, statOf } from './hosts-folder.ts'
+import { statOf } from './hosts-folder.ts'
 import { removeAtomically } from './hosts-scratch.ts'
 import { fileName } from './hosts-toml.ts'
+import { asideOwner, asidePrefix, isOwnName } from './own-names.ts'
 
 const isOperatorName = (name: string) => name !== fileName && !isOwnName(name)
 

@@ -14,8 +14,6 @@ export type MirrorFiles = Pick<TrustFiles, 'serverCa' | 'clientCert' | 'clientKe
 
 /** Copies of the server CA, and of the client certificate with its key. One file for both keeps a renewal atomic. */
 export const copyNames = ['.starling.ca.pem', '.starling.client.pem'] as const
-/** Version 0.12.0 put these hard links to the copies beside each hosts.toml. */
-export const oldLinkNames = ['.starling-ca.pem', '.starling-client.pem'] as const
 
 /** Stands for the hosts.toml itself during planning. It is absolute, so that a copy for another directory keeps it. */
 export const ownFile = '/.starling/hosts.toml'

@@ -14,7 +14,6 @@ import {
   linesOf,
   markOf,
   markPattern,
-  ownerOf,
   patchToml,
   recordOf,
   textOf,
@@ -77,22 +76,22 @@ function secondFileIn(generated: string): string | undefined {
 }
 
 /**
- * The operator's text for an edited file without marks, as versions up to 0.12.0 generate it. The file does not show which settings came
+ * The operator's text for a file without marks, such as one that a TOML tool has rewritten. The file does not show which settings came
  * from registries.yaml, so all but the mirror become the operator's.
  */
-export function unmarkedText(generated: string, backup: string | undefined): string {
-  const lines = linesOf(generated.slice(k3sHeader(generated).length))
-  const comments = withoutHeader(lines).filter((line) => isComment(line) && line.trim() !== '')
-  const isSame = ownerOf(textOf(lines.filter((line) => !comments.includes(line)))) === 'ours'
-  const base = linesOf(backup ?? k3sHeader(generated))
-  const added = textOf(comments.filter((line) => !base.includes(line)))
-  if (isSame && backup !== undefined) return textOf(base) + added
+export function unmarkedText(generated: string, backup: string | undefined, isMirror = namesOwnFile): string {
   const content = parseToml(generated)
   if (content === undefined) return textOf(withoutHeader(linesOf(generated)))
-  // Version 0.1 omitted `server`, which K3s takes for a disabled registry.
+  const base = backup ?? k3sHeader(generated)
+  // K3s takes a file without `server` for a disabled registry.
   const complete = backup === undefined ? { server: '', ...content } : content
-  return patchToml(textOf(base), withoutMirror(complete, mirrorEntryIn(complete, backup))) + added
+  const added = commentsOf(generated).filter((line) => !linesOf(base).includes(line))
+  return patchToml(base, withoutMirror(complete, isMirror)) + textOf(added)
 }
+
+/** The comment lines of a file without marks, apart from its header. */
+export const commentsOf = (generated: string) =>
+  withoutHeader(linesOf(generated.slice(k3sHeader(generated).length))).filter((line) => /^\s*#/.test(line))
 
 const isComment = (line: string) => /^\s*(?:#|$)/.test(line)
 const filesOf = (entry: TomlTable) => [entry.ca, entry.client].flat(2).map(String)
@@ -104,20 +103,7 @@ export const namesItself = (entry: TomlTable) => filesOf(entry).includes(fileNam
 export const namesOwnFile = (entry: TomlTable) =>
   namesItself(entry) || filesOf(entry).some((path) => /\.starling[.-](?:ca|client)\.pem$/.test(path))
 
-/**
- * Recognizes the mirror's entries in a file without marks. With `manageHosts` off they name the trust files, and only they combine a
- * client certificate with this timeout. The first releases set no timeout, and listed the mirror first.
- */
-function mirrorEntryIn(content: TomlTable, backup = ''): (entry: TomlTable) => boolean {
-  const isMirror = (entry: TomlTable) =>
-    namesOwnFile(entry) || (entry.client !== undefined && entry.dial_timeout === '1s')
-  if (entriesOf(content).some(isMirror)) return isMirror
-  const [url = '', first] = Object.entries(hostsOf(content))[0] ?? []
-  const isAdded = /^https:\/\/(?:127\.|\[::1\])/.test(url) && !backup.includes(url)
-  return (entry) => isAdded && entry === first
-}
-
-const hostsOf = (content: TomlTable) =>
+export const hostsOf = (content: TomlTable) =>
   (isObject(content.host) ? content.host : {}) as Record<string, HostFields>
 
 export const entriesOf = (content: TomlTable): TomlTable[] =>

@@ -5,10 +5,11 @@ import { readdir, readFile, readlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ignoreMissing } from '../../base/core/errors.ts'
 import type { HostsDisk } from './hosts-disk.ts'
-import { isOwnName, statOf } from './hosts-folder.ts'
+import { statOf } from './hosts-folder.ts'
 import { replaceAtomically, replaceLink, writeAtomically } from './hosts-scratch.ts'
 import { fileName } from './hosts-toml.ts'
 import { linkTarget, standInTarget } from './link-paths.ts'
+import { isOwnName } from './own-names.ts'
 
 /** Lists the links that exist, so that a deleted one differs from a new file in the target. */
 const listName = '.starling.links'

@@ -4,6 +4,7 @@ import { describe, it } from 'node:test'
 import { stringify } from 'smol-toml'
 import { tlsOf, withoutTls } from '../../../lib/adapters/hosts-toml/hosts-pem.ts'
 import { renderContent } from '../../../lib/adapters/hosts-toml/hosts-toml.ts'
+import { editedText } from '../../../lib/adapters/hosts-toml/migration.ts'
 import { operatorText, unmarkedText } from '../../../lib/adapters/hosts-toml/operator-text.ts'
 import { parseToml } from '../../../lib/adapters/hosts-toml/toml-overlay.ts'
 import { fc } from '../../support/fast-check.ts'
@@ -188,13 +189,13 @@ authorization = "old"
   const released = `${owner}\n# sha256:${hash('sha256', body, 'hex')}\n${body}`
 
   it('is the backup with an appended comment', () =>
-    assert.equal(unmarkedText(`${released}# Mine\n`, base), `${base}# Mine\n`))
+    assert.equal(editedText(`${released}# Mine\n`, base), `${base}# Mine\n`))
 
   it('is the backup with a changed value', () =>
-    assert.equal(unmarkedText(released.replaceAll('"old"', '"new"'), base), base.replace('old', 'new')))
+    assert.equal(editedText(released.replaceAll('"old"', '"new"'), base), base.replace('old', 'new')))
 
   it('has every host but the mirror if there is no backup', () =>
-    assert.deepEqual(parseToml(unmarkedText(`${released}# Mine\n`, undefined)), {
+    assert.deepEqual(parseToml(editedText(`${released}# Mine\n`, undefined)), {
       server: '',
       host: { 'https://cache.test': cache },
     }))

@@ -8,7 +8,6 @@ import {
   cleanupHosts,
   configureHosts,
 } from '../../../lib/adapters/hosts-toml/configure.ts'
-import { withoutTls } from '../../../lib/adapters/hosts-toml/hosts-pem.ts'
 import { createHostsTomlSync } from '../../../lib/adapters/hosts-toml/hosts-toml-sync.ts'
 import { upstreamHosts } from '../../../lib/adapters/hosts-toml/upstream-hosts.ts'
 import { maxWildcardCopies } from '../../../lib/adapters/hosts-toml/wildcard-copies.ts'
@@ -17,7 +16,7 @@ import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
 import { mirrorOnlyHeader } from '../../../lib/base/core/mirror-header.ts'
 import { initTrust } from '../../../lib/cluster/trust/init.ts'
 import { runOrFail } from '../../support/processes.ts'
-import { lastRelease, release0100, releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { lastRelease, releasedBin, skipWithoutReleased } from '../../support/released.ts'
 import { quietPorts } from '../../support/store-testing.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { tree } from './certs-lab.ts'
@@ -232,37 +231,6 @@ it('the second entry changes no server, and leaves pushes and logins to it', asy
     assert.equal(mirrorOnlyHeader in Object(header), url.startsWith(mirror), url)
   }
 })
-
-for (const [dir, files] of [
-  ['certs.d', operatorFiles],
-  ['agent/etc/containerd/certs.d', { ...operatorFiles, _default: operatorFiles['empty.test'] }],
-] as const)
-  it(`converts and cleans up the files of 0.10.0 in ${dir}`, {
-    skip: skipWithoutReleased(release0100),
-  }, async (t) => {
-    const resolveTags = { '*': 'current', 'port.test:5000': 'fresh' }
-    const { certsDir, configure, configureWith, lay, read, upstream } = await setUp(t, mirrors, {}, dir)
-    await lay(files)
-    const original = await tree(certsDir)
-    // The release's command rewrites an existing copy of `_default`, but only its node would create one.
-    const { written } = await configure({ usedRegistries: ['copy.test'] })
-    // Each conversion issues a new loopback certificate.
-    const textIn = async (folder: string) =>
-      withoutTls(await readFile(join(certsDir, folder, 'hosts.toml'), 'utf8')).replace(/^# sha256:.*/m, '')
-    const texts = () => Promise.all(written.map(textIn))
-    const names = [...Object.keys(operatorFiles), 'docker.io', 'port.test:5000', 'copy.test']
-    const [wanted, endpoints] = [await texts(), await Promise.all(names.map(upstream))]
-
-    await configureWith(release0100, { resolveTags })
-    for (const name of names) assert.ok((await read(name)).server.startsWith(mirror), name)
-    assert.deepEqual(await Promise.all(names.map(upstream)), endpoints)
-    assert.deepEqual((await configure()).refused, [])
-    assert.deepEqual(await texts(), wanted)
-
-    await configureWith(release0100, { resolveTags })
-    await cleanupHosts({ certsDir })
-    assert.deepEqual(await tree(certsDir), original)
-  })
 
 it('takes over and cleans up the files that 0.14.0 wrote for resolveTags: fresh', {
   skip: skipWithoutReleased(),

@@ -3,7 +3,6 @@
  * its argument, runs the parent's commands, and responds to each with its total CPU time.
  */
 import { createPrivateKey } from 'node:crypto'
-import { globSync } from 'node:fs'
 import type { CredentialSet } from '../../../lib/base/core/credentials.ts'
 import type { Endpoint } from '../../../lib/base/core/peer.ts'
 import type { PeerId } from '../../../lib/base/core/peer-id.ts'
@@ -24,9 +23,7 @@ export interface EndReport {
 
 const protocol = '/starling/probe/1'
 const requestSizeBytes = 100
-// Releases up to 0.10.0 have no areas.
-const [hostFile = ''] = globSync('spec/{,cluster/}network/test-host.ts', { cwd: process.argv[2] })
-const { startHost } = (await import(`${process.argv[2]}/${hostFile}`)) as {
+const { startHost } = (await import(`${process.argv[2]}/spec/cluster/network/test-host.ts`)) as {
   startHost(t: object, set: CredentialSet, options: object): Promise<TestHost>
 }
 let host: TestHost | undefined
