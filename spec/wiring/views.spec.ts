@@ -5,6 +5,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import type { HistoryView } from '../../lib/base/core/activity-view.ts'
+import { OwnRecord } from '../../lib/cluster/membership/own-record.ts'
 import { opsJson } from '../support/cluster/ops-client.ts'
 import { eventually } from '../support/eventually.ts'
 import { unpackBundle } from '../tools/cli/unpack-bundle.ts'
@@ -137,4 +138,23 @@ it("another node's status names the pod of a failing pull, and no metric does", 
   assert.equal(await a.pull(mistyped), 'failed')
   await shows(new RegExp(`shop/${pod.name}$`, 'm'), 'status', '--cluster')
   assert.ok(!(await a.view.metrics()).includes(pod.name))
+})
+
+it('a node of an outdated version is reported and ignored until its upgrade', async (t) => {
+  const old = await cluster.start('old')
+  const { sign } = OwnRecord.prototype
+  const downgrade = t.mock.method(OwnRecord.prototype, 'sign', function (this: OwnRecord) {
+    if (sign.call(this).record.name === old.name) this.setFacts({ version: '0.13.0' } as object)
+    return sign.call(this)
+  })
+  // The node announces a new record but keeps its members, like one that learns of them through older peers.
+  await old.reload({ private: ['other.test'] })
+  await eventually(async () => (await b.cli('status')).output.includes('old (0.13.0)'), waits)
+  await eventually(() => a.problems().includes('PEER_OUTDATED'), waits)
+  assert.equal(a.view.peers().find(({ name }) => name === old.name)?.state, 'left')
+  assert.equal((await old.view.activity()).answered, 1)
+  downgrade.mock.restore()
+  await old.restart({})
+  await cluster.settle()
+  assert.ok(!a.problems().includes('PEER_OUTDATED'))
 })

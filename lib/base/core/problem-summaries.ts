@@ -43,6 +43,7 @@ export const problemSummaries = {
   BOOTSTRAP_INCOMPLETE: 'the list of bootstrap nodes is incomplete',
   PEER_DOWN: 'a node does not respond',
   NODE_MISSING: 'an expected node is missing',
+  PEER_OUTDATED: 'a node is too old to join the cluster',
   PEER_PORT_BLOCKED: "a live peer's TCP port is unreachable",
   PEER_PSK_MISMATCH: 'a peer has another pre-shared key',
   PEER_CERTIFICATE_REJECTED: "one node rejects another's certificate",

@@ -125,6 +125,7 @@ export const problemCatalog = {
   BOOTSTRAP_INCOMPLETE: warning(() => `List running nodes under ${key('bootstrap')}`),
   PEER_DOWN: warning('Check the machine and the Starling log of that node'),
   NODE_MISSING: warning("Check that node's pod and its log, or delete a Node that no longer exists"),
+  PEER_OUTDATED: error('Upgrade Starling on the reported nodes'),
   PEER_PORT_BLOCKED: error('Allow the registry and p2p ports between the nodes'),
   PEER_PSK_MISMATCH: error('Use the same PSK on all nodes'),
   PEER_CERTIFICATE_REJECTED: error('Issue valid certificates from one CA, and synchronize the clocks'),

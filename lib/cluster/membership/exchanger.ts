@@ -97,6 +97,8 @@ export class Exchanger {
         apply(from, request.updates)
         return []
       case 'records':
+        // Without records, an outdated node has no members to which it could send its pulls.
+        if (machine.isOutdated(from)) return []
         return encodeRecords(machine.recordsByHash(request.hashes).flatMap((one) => this.#withProof(one)))
       case 'registries': {
         const names = registriesByHash(request.hash)

@@ -46,6 +46,9 @@ export interface MembershipOptions {
 export interface RunningMembership extends MembershipService {
   /** Whether any other member is live. */
   hasLivePeers(): boolean
+  /** The running nodes that are not admitted, because their version is too old. */
+  outdated(): readonly MemberRecord[]
+  isOutdated(peerId: PeerId): boolean
   /** Signs and announces a new record if any field has changed. */
   setFacts(change: ChangeableFacts): void
   /** Announces a new record so that peers fetch a renewed certificate, even if its key is unchanged. */

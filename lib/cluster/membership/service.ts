@@ -4,7 +4,13 @@
 
 import type { PeerHint } from '../../base/core/cluster.ts'
 import { describeError } from '../../base/core/errors.ts'
-import { type Endpoint, isReachable, type Member, type MemberChange } from '../../base/core/peer.ts'
+import {
+  type Endpoint,
+  isReachable,
+  type Member,
+  type MemberChange,
+  type MemberRecord,
+} from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { every } from '../../base/system/ticker.ts'
 import { Bootstrap } from './bootstrap.ts'
@@ -227,6 +233,14 @@ class Membership implements RunningMembership {
 
   hasLivePeers(): boolean {
     return this.#machine.gauges().live > 1
+  }
+
+  outdated(): readonly MemberRecord[] {
+    return this.#machine.outdated()
+  }
+
+  isOutdated(peerId: PeerId): boolean {
+    return this.#machine.isOutdated(peerId)
   }
 
   #perform(effect: ServiceEffect): void {

@@ -44,11 +44,16 @@ export class Bus implements BroadcastBus {
   #listener: BusListener | undefined
   #pubsub: GossipSub | undefined
 
-  constructor(options: { logger: Logger; metrics: Metrics; clock: Clock }) {
+  constructor(options: {
+    logger: Logger
+    metrics: Metrics
+    clock: Clock
+    isOutdated?: (peerId: PeerId) => boolean
+  }) {
     this.#metrics = options.metrics
     this.#logger = options.logger
     this.#log = new ThrottledLog(options.logger, options.clock)
-    this.#scoring = new BusScoring(options.clock)
+    this.#scoring = new BusScoring(options.clock, options.isOutdated)
   }
 
   /** Returns the gossipsub service factory for libp2p. */

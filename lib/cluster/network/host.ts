@@ -8,6 +8,7 @@ import type { Credentials } from '../../base/core/credentials.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { AttestationRegistry, BroadcastBus, PeerRpc } from '../../base/core/messaging.ts'
 import { type Endpoint, formatEndpoint } from '../../base/core/peer.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
 import { every } from '../../base/system/ticker.ts'
 import { Bus } from './bus.ts'
@@ -36,6 +37,8 @@ export interface HostOptions {
   readonly clock: Clock
   readonly logger: Logger
   readonly metrics: Metrics
+  /** Selects the connected peers that must get no broadcasts. */
+  readonly isOutdated?: (peerId: PeerId) => boolean
   /** Shared record of connection failures. By default the host creates its own. */
   readonly connectionFailures?: ConnectionFailures
   readonly inboundLimits?: Partial<InboundLimits>

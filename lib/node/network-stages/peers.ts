@@ -10,6 +10,7 @@ import { LinkWatch } from '../../cluster/network/link-watch.ts'
 import { PeerAddresses } from '../../cluster/network/peer-addresses.ts'
 import { allowForDistance } from '../../cluster/network/rpc-distance.ts'
 import { createUdpTransport } from '../../cluster/network/udp-transport.ts'
+import { dropOutdatedDatagrams, refuseOutdatedRequests } from '../../cluster/peers/member-traffic.ts'
 import { AttestationStore } from '../../cluster/trust/attestation-store.ts'
 import { loadVersion } from '../../mirror/activity/load.ts'
 import { flightsVersion } from '../../mirror/flights/planner/messages.ts'
@@ -34,10 +35,12 @@ function createTransport({ options, identity, late }: NetworkContext) {
   const attestations = new AttestationStore(
     complete(common, { logger: log, dataDir: config.dataDir, maxEntries: undefined, saveDelayMs: undefined }),
   )
+  const members = () => late.membership.get()
   const host = createHost(
     complete(common, {
       attestations,
       logger: log.child({ part: 'network' }),
+      isOutdated: (peerId) => members().isOutdated(peerId),
       inboundLimits: undefined,
       rpcLimits: undefined,
       pskTimeoutMs: undefined,
@@ -46,8 +49,8 @@ function createTransport({ options, identity, late }: NetworkContext) {
     }),
   )
   const roundTripMs = (peerId: PeerId): number => late.selector.get().roundTripMs(peerId)
-  const rpc = allowForDistance(host, roundTripMs)
-  const memberOf = (peerId: PeerId) => late.membership.get().get(peerId)
+  const rpc = refuseOutdatedRequests(allowForDistance(host, roundTripMs), members)
+  const memberOf = (peerId: PeerId) => members().get(peerId)
   const udp = createUdpTransport(
     complete(common, {
       attestations,
@@ -59,7 +62,12 @@ function createTransport({ options, identity, late }: NetworkContext) {
   )
   const heard = new LastSeen(clock)
   const observed = addresses.listenTo(heard.listenTo(udp), (peerId) => memberOf(peerId)?.record)
-  const datagrams = splitDatagrams(observed, datagramVersions)
+  const split = splitDatagrams(observed, datagramVersions)
+  const datagrams = {
+    membership: split.membership,
+    flights: dropOutdatedDatagrams(split.flights, members),
+    activity: dropOutdatedDatagrams(split.activity, members),
+  }
   return { addresses, link, attestations, host, roundTripMs, rpc, udp, heard, datagrams }
 }
 

@@ -1,7 +1,8 @@
 import { advice } from '../../base/core/advice.ts'
-import { isReachable, type Member } from '../../base/core/peer.ts'
+import { isReachable, type Member, type MemberRecord } from '../../base/core/peer.ts'
 import { type Problem, type ProblemCode, problem } from '../../base/core/problems.ts'
 import { someOf } from '../../base/core/some-of.ts'
+import { oldestPeerVersion } from '../../base/core/versions.ts'
 import { type ConnectionFailure, ownIdentity } from '../../cluster/network/connection-failures.ts'
 import {
   type DatedRollCall,
@@ -19,6 +20,8 @@ const maxLines = 4
 
 export interface Contacts {
   readonly members: readonly Member[]
+  /** The running nodes that membership ignores. */
+  readonly outdated: readonly MemberRecord[]
   readonly connectionFailures: readonly ConnectionFailure[]
   /** Bootstrap addresses as they are configured. */
   readonly asked: readonly string[]
@@ -34,10 +37,23 @@ export interface Contacts {
 
 /** Describes missing and rejected peers, with the likely cause and the fix. The number of lines is limited. */
 export function contactLines(contacts: Contacts): Problem[] {
-  const { members, rollCall, nowMs } = contacts
-  const down = new Set(members.filter((member) => isDown(member, nowMs)).map(({ record }) => record.name))
-  const missing = stillMissing(rollCall, members).filter(({ name }) => !down.has(name))
-  return [...connectionLines(contacts), ...missingProblems(missing, rollCall?.unnamed)]
+  const { members, outdated, rollCall, nowMs } = contacts
+  const down = members.filter((member) => isDown(member, nowMs)).map(({ record }) => record)
+  const explained = new Set([...down, ...outdated].map(({ name }) => name))
+  const missing = stillMissing(rollCall, members).filter(({ name }) => !explained.has(name))
+  return [
+    ...outdatedProblems(outdated),
+    ...connectionLines(contacts),
+    ...missingProblems(missing, rollCall?.unnamed),
+  ]
+}
+
+function outdatedProblems(outdated: readonly MemberRecord[]): Problem[] {
+  if (outdated.length === 0) return []
+  const nodes = someOf(outdated.map(({ name, version }) => `${name} (${version})`).sort(), 3)
+  return [
+    problem('PEER_OUTDATED', `nodes older than ${oldestPeerVersion} cannot join this cluster: ${nodes}`),
+  ]
 }
 
 function connectionLines(contacts: Contacts): Problem[] {
@@ -67,7 +83,7 @@ function connectionLines(contacts: Contacts): Problem[] {
     .filter((member) => !hostsOf(member).some((host) => refusals.has(host)))
   const lines = [...shortened([...refusals.values()]), ...downProblems(missing, contacts)]
   const isOnlyNode = rollCall?.expected === 1 && rollCall.missing.length === 0
-  if (live.size > 0 || lines.length > 0 || isOnlyNode) return lines
+  if (live.size > 0 || lines.length > 0 || isOnlyNode || contacts.outdated.length > 0) return lines
   // Without `bootstrap`, a node dials cached peers, some of which may have left on purpose.
   const left = new Set(others.filter(({ state }) => state === 'left').flatMap(hostsOf))
   const connectFailures = connectionFailures.filter(

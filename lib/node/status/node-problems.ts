@@ -168,6 +168,7 @@ export function contactsOf(sources: StatusSources): Problem[] {
   const revoked = new Set(credentials.current().revocations?.map(({ peerId }) => peerId))
   return contactLines({
     members: network.membership.members(),
+    outdated: network.membership.outdated(),
     connectionFailures: network.host.connectionFailures(),
     asked: settings.current().config.bootstrap.map(formatEndpoint),
     lastSeenAgoMs: ({ record }) => network.heard.agoMs(record.peerId),

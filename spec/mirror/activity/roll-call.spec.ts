@@ -119,6 +119,7 @@ test('a dead node counts as removed only after a later, complete roll call', () 
 test('the last node of a cluster has no problem, unless another one is expected', () => {
   const codes = (...missing: string[]) =>
     contactLines({
+      outdated: [],
       members: [{ ...fakeMember('b'), state: 'dead', sinceMs: Date.now() }],
       connectionFailures: [],
       asked: ['starling-nodes:5001'],

@@ -143,6 +143,7 @@ describe('a node that is down', () => {
     }) as [Member, Member]
     const reportOn = (...members: Member[]) =>
       contactLines({
+        outdated: [],
         members,
         connectionFailures: [],
         asked: [],

@@ -35,6 +35,7 @@ function failure(changes: Partial<ConnectionFailure>): ConnectionFailure {
 const lines = (changes: Partial<Contacts>) =>
   contactLines({
     members: [],
+    outdated: [],
     connectionFailures: [],
     asked: [],
     lastSeenAgoMs: () => undefined,
@@ -48,6 +49,15 @@ const wrongKey = { gate: 'psk', reason: 'wrong-key', direction: 'inbound' } as c
 
 const rows: readonly (readonly [title: string, contacts: Partial<Contacts>, expected: readonly RegExp[]])[] =
   [
+    [
+      'an outdated node is reported once, with its version',
+      {
+        outdated: [{ ...member('b', '10.0.0.2', 'alive').record, version: '0.13.0' }],
+        asked: ['10.0.0.2:5001'],
+        rollCall: { source: '', expected: 2, missing: [{ name: 'b', forMs: 0 }], unnamed: 0, atMs: nowMs },
+      },
+      [/^PEER_OUTDATED .*: b \(0\.13\.0\)$/],
+    ],
     [
       'are absent if all peers are alive',
       { members: [member('a', '10.0.0.1', 'alive')], asked: ['10.0.0.1:5001'] },

@@ -45,7 +45,7 @@ export function signMember(member: SimMember, shownName: string): SignedRecord {
     registryPort: 6443,
     zone,
     role: 'agent',
-    version: '0.1.0',
+    version: '1.0.0',
     registriesCount: 0,
     registriesHash: noRegistries,
     certificateKeyHash: noKey,

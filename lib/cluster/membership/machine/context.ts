@@ -6,6 +6,7 @@ import type { Effect, Observation, TimerKind } from './events.ts'
 import { GossipQueue } from './gossip-queue.ts'
 import { LocalHealth } from './health.ts'
 import type { MemberUpdate } from './messages.ts'
+import { OutdatedNodes } from './outdated-nodes.ts'
 import type { SignedRecord } from './record.ts'
 import type { MemberRow } from './row.ts'
 import type { MembershipSettings } from './settings.ts'
@@ -24,6 +25,7 @@ export class MachineContext {
   readonly settings: MembershipSettings
   readonly table = new MemberTable()
   readonly suspicions = new Suspicions(this)
+  readonly outdated = new OutdatedNodes(this)
   readonly gossipQueue = new GossipQueue<MemberRow>()
   readonly health: LocalHealth
   readonly rng: Rng

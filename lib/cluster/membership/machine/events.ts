@@ -66,6 +66,7 @@ export type Observation =
   | 'misdelivered'
   | 'incarnation-refused'
   | 'expelled'
+  | 'outdated'
   | 'wants-full'
   | 'members-full'
   | 'probe-failed'

@@ -1,3 +1,4 @@
+import type { MemberRecord } from '../../../base/core/peer.ts'
 import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../../../base/core/peer-id.ts'
 import type { Rng } from '../../../base/core/ports.ts'
 import { MachineContext } from './context.ts'
@@ -120,6 +121,15 @@ export class MembershipMachine {
     return this.#context.table.rows()
   }
 
+  /** The running nodes that are not admitted, because their version is too old. */
+  outdated(): MemberRecord[] {
+    return this.#context.outdated.records()
+  }
+
+  isOutdated(peerId: PeerId): boolean {
+    return this.#context.outdated.has(peerId)
+  }
+
   /** Returns one update per member, as the response to a `state` request. */
   state(): MemberUpdate[] {
     return Array.from(this.#context.table.rows(), (member) => this.#context.updateOf(member))
@@ -189,13 +199,15 @@ export class MembershipMachine {
       this.#context.observe('malformed')
       return
     }
-    if (message.clockMs !== undefined) this.#context.observeClock(message.clockMs)
     const sender = table.findPeer(event.from)
     const shortId = sender?.signed.shortId ?? shortIdOf(publicKeyFromPeerId(event.from))
     if (shortId === own.shortId) return
-    const wasDead = sender?.state === 'dead'
     const { incarnation, hash } = message
-    this.#updates.apply({ shortId, incarnation, state: 'alive', hash }, 'itself', event.from)
+    const itself = { shortId, incarnation, state: 'alive', hash } as const
+    if (this.#context.outdated.absorb(itself)) return
+    if (message.clockMs !== undefined) this.#context.observeClock(message.clockMs)
+    const wasDead = sender?.state === 'dead'
+    this.#updates.apply(itself, 'itself', event.from)
     for (const update of message.updates) this.#updates.apply(update, 'gossip', event.from)
     if (sender !== undefined) this.#context.suspicions.postpone(sender)
     if (wasDead && sender?.state === 'alive') this.#periodicTasks.planReturnSync(event.from)

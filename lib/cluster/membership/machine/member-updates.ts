@@ -68,15 +68,19 @@ export class MemberUpdates {
     const member = table.find(shortId)
     if (member === self) return
     this.#expelled.add(shortId)
+    this.#remove(member, 'revoked')
+  }
+
+  #remove(member: MemberRow | undefined, reason: string): void {
     if (member === undefined || member.state === 'left') return
-    const update = { ...this.#context.updateOf(member), state: 'left' } as const
-    this.#transition(member, update, 'revoked', 'own-finding')
+    this.#transition(member, { ...this.#context.updateOf(member), state: 'left' }, reason, 'own-finding')
   }
 
   apply(update: MemberUpdate, source: UpdateSource, reporter: PeerId): void {
     const { table, self } = this.#context
     const member = table.find(update.shortId)
     if (this.#isRefused(update, member?.incarnation ?? 0)) return
+    if (this.#involvesOutdated(update, member, reporter)) return
     if (member === self) this.#refute(update, reporter)
     else if (member !== undefined && !lacksRecord(member, update)) this.#merge(member, update, source)
     else if (isLive(update.state)) this.#awaited.add(update, reporter)
@@ -100,6 +104,16 @@ export class MemberUpdates {
     return true
   }
 
+  #involvesOutdated(update: MemberUpdate, member: MemberRow | undefined, reporter: PeerId): boolean {
+    const { outdated } = this.#context
+    if (outdated.absorb(update)) return true
+    if (member === undefined) return false
+    // Only a new record can bring back a member that has been downgraded.
+    if (outdated.has(member.signed.record.peerId)) return update.hash === member.signed.hash
+    // An outdated node gets no responses, so it takes every member for dead.
+    return outdated.has(reporter)
+  }
+
   /** Applies a fetched record. The caller must have verified its signature and attestation. */
   acceptRecord(signed: SignedRecord): void {
     if (this.#expelled.has(signed.shortId)) return
@@ -111,8 +125,13 @@ export class MemberUpdates {
         this.#context.emit({ type: 'own-record-outdated', sequence: signed.record.sequence })
       return
     }
+    const replaces = member === undefined || signed.record.sequence > member.signed.record.sequence
+    if (replaces && this.#context.outdated.judge(signed)) {
+      this.#context.observe('outdated')
+      this.#remove(member, 'its version is too old')
+      return
+    }
     if (member !== undefined) {
-      const replaces = signed.record.sequence > member.signed.record.sequence
       if (replaces) member.signed = signed
       if (update !== undefined && overrides(update, member))
         this.#transition(member, update, 'reported by the member', 'gossip')

@@ -146,6 +146,7 @@ export class PeriodicTasks {
     for (const member of table.rows())
       if (!isLive(member.state) && nowMs - member.sinceMs >= settings.deadMemoryMs)
         this.#updates.forget(member)
+    this.#context.outdated.forgetSilent()
   }
 
   #scale(): number {

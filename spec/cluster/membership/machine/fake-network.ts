@@ -257,7 +257,7 @@ export class FakeNetwork {
         registryPort: 6443,
         zone: 'z1',
         role: 'agent',
-        version: '0.1.0',
+        version: '1.0.0',
         certificateKeyHash: keyHashOf(host.peerId),
         ...options.facts,
       },

@@ -36,7 +36,7 @@ export function makeRecord(peerId: PeerId, fields: Partial<MemberRecord> = {}): 
     registryPort: 6443,
     zone: 'z1',
     role: 'agent',
-    version: '0.1.0',
+    version: '1.0.0',
     registriesCount: 1,
     registriesHash: hashRegistries(['docker.io']),
     certificateKeyHash: new Uint8Array(32).fill(3),
