@@ -1,15 +1,6 @@
-import { join } from 'node:path'
-import { MirrorClient } from '../../lib/images/copies/mirror-client.ts'
 import type { ClusterNode } from '../../spec/support/cluster/node-process.ts'
 import { plainHost, type SmallContainerd, startSmallContainerd } from '../../spec/support/small-containerd.ts'
 import type { DemoStores } from './stores.ts'
-
-function mirrorOf({ registryUrl, trustDir }: ClusterNode): Promise<MirrorClient> {
-  const [ca = '', clientCert = '', clientKey = ''] = ['server-ca.crt', 'client.crt', 'client.key'].map(
-    (file) => join(trustDir, file),
-  )
-  return MirrorClient.open({ url: registryUrl, ca, clientCert, clientKey })
-}
 
 /** Stand-ins for containerd, which need neither root nor anything installed. */
 export function smallStores(registryUrl: string): DemoStores {
@@ -28,13 +19,8 @@ export function smallStores(registryUrl: string): DemoStores {
     },
     contentPath: (node) => containerdOf(node).contentPath,
     async pull(node, image, way) {
-      if (way === 'registry') return void (await containerdOf(node).pull(image, { hosts: [registry] }))
-      const mirror = await mirrorOf(node)
-      try {
-        await containerdOf(node).pull(image, { hosts: [mirror, registry] })
-      } finally {
-        mirror.close()
-      }
+      // Without hosts, containerd follows the hosts.toml that Starling has written.
+      await containerdOf(node).pull(image, way === 'registry' ? { hosts: [registry] } : {})
     },
     remove: async (node, image) => containerdOf(node).remove(image),
     hints: () => [],

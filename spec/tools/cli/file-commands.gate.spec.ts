@@ -56,11 +56,17 @@ describe('commands that need no running node', () => {
     assert.equal(await readFile(file, 'utf8'), mine)
     assert.equal((await runCli('configure', '--config', config)).code, 0)
     assert.equal((await runCli('configure', '--config', config, '--check')).code, 0)
-    const { host } = structuredClone(parse(text)) as { host: Record<string, { header: unknown }> }
-    const { header: _header, ...mirror } = host['https://127.0.12.1:7443'] ?? {}
+    const { host } = structuredClone(parse(text)) as { host: Record<string, { header?: unknown }> }
+    const mirror = 'https://127.0.12.1:7443'
+    const { header: _header, ...after } = host[`${mirror}/after`] ?? {}
     assert.deepEqual(structuredClone(parse(await readFile(file, 'utf8'))), {
       server: 'https://registry-1.docker.io',
-      host: { 'https://127.0.12.1:7443': mirror, 'https://mine': {} },
+      host: {
+        ...host,
+        [mirror]: { ...host[mirror], header: { 'starling-second-entry': '1' } },
+        [`${mirror}/after`]: after,
+        'https://mine': {},
+      },
     })
     const cleanup = await runCli('cleanup', '--config', config)
     assert.deepEqual([cleanup.code, cleanup.stderr], [0, ''])

@@ -172,6 +172,11 @@ describe('starling install', () => {
     }
   })
 
+  it('warns if an upgrade begins to protect private images, which its peers may not do yet', async (t) => {
+    assert.match((await host.installServer(t, '--dry-run')).output, /private: credentials/)
+    assert.doesNotMatch((await host.installWithoutPrivate(t, '--dry-run')).output, /private: credentials/)
+  })
+
   it("reports a removed key in the operator's configuration before any change", async (t) => {
     t.mock.property(hostFacts, 'isConfigEdited', true)
     const outcome = await host.installWithRemovedKey(t)

@@ -88,7 +88,7 @@ const containerd = await startScripted(socket)
 const node = createServer(({ method, url = '' }, response) => {
   const isSurvey = url.endsWith('/imports-survey')
   if (method === 'POST' && !isSurvey) calls.push(url.replace(/.*\//, ''))
-  const status = { ready: true, version: hostFacts.version, members: { alive: 1 }, problems: [] }
+  const status = { ready: true, version: hostFacts.version, members: { alive: 2 }, problems: [] }
   response.end(JSON.stringify(isSurvey ? [] : { ...status, state: 'done', images: [], nodes: [] }))
 })
 await once(node.listen(opsSocket), 'listening')
@@ -180,6 +180,7 @@ export const host = {
     '--server=https://127.0.0.1:1',
     `--token-file=${at('token')}`,
   ),
+  installWithoutPrivate: onHost(() => reset({ private: [] }), 'install', 'server'),
   installWithRemovedKey: onHost(() => reset({ transfer: { mode: 'auto' } }), 'install', 'server'),
   uninstall: onHost(configured, 'uninstall'),
   uninstallServer: onHost(asServer, 'uninstall', '--restart-containerd'),

@@ -3,11 +3,11 @@ import type { Command } from 'commander'
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
-import { isOlder, oldestPeerVersion } from '../../../base/core/versions.ts'
 import type { FileState } from '../../host-installer/machine.ts'
 import type { InstallRole, PlannedFile } from '../../host-installer/plan.ts'
 import { configureContainerd } from '../containerd-settings.ts'
 import { type CliContext, examples } from '../context.ts'
+import { checkUpgrade } from '../host-upgrade.ts'
 import { plannedConfig } from '../planned-config.ts'
 import { restartContainerd, restartContainerdOption } from '../restart-containerd.ts'
 
@@ -113,7 +113,10 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   // The operator's own file stays, so a mistake or a removed setting in it must stop the command before any change.
   const isConfigKept = (await stateOf(files[0])) === 'other'
   const next = isConfigKept ? await readConfig(configFile, role.role) : await plannedConfig(files)
-  const runningVersion = await readRunningVersion((installed ?? next).ops.socket)
+  const running = await createOpsClient((installed ?? next).ops.socket)
+    .status()
+    .catch(() => undefined)
+  if (running !== undefined) checkUpgrade(context, running, next)
   const hadProxy = existsSync(proxyFile)
   const environment = next.store.type === 'containerd' && (await readContainerdEnvironment(next.store.socket))
   const proxy = environment ? planProxy(environment, hadProxy) : undefined
@@ -153,7 +156,7 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
   const startedMs = Date.now()
   if (written.has(unit)) await machine.systemctl('daemon-reload')
   // If a file or the package was replaced, the service may be running with the old version and needs a restart.
-  if ([...written.values()].every((state) => state === 'absent') && (runningVersion ?? version) === version)
+  if ([...written.values()].every((state) => state === 'absent') && (running?.version ?? version) === version)
     await machine.systemctl('enable', '--now', 'starling')
   else {
     await machine.systemctl('enable', 'starling')
@@ -210,24 +213,6 @@ async function orWarn(context: CliContext, work: Promise<unknown>): Promise<void
     if (!(error instanceof StarlingError)) throw error
     context.note(`warning: ${error.format()}; then run starling configure --containerd`)
   })
-}
-
-/**
- * Returns the version of this host's node, if it is running.
- * @throws StarlingError USAGE if the new version could not share a cluster with that node's peers
- */
-async function readRunningVersion(socket: string): Promise<string | undefined> {
-  const status = await createOpsClient(socket)
-    .status()
-    .catch(() => undefined)
-  if (status === undefined || !isOlder(status.version, oldestPeerVersion)) return status?.version
-  throw new StarlingError(
-    'USAGE',
-    `this host runs Starling ${status.version}, and a version older than ${oldestPeerVersion} cannot share a cluster with this one; nothing was changed`,
-    {
-      hint: 'first run "systemctl stop starling" on all nodes, and then repeat this command on each, starting with the servers',
-    },
-  )
 }
 
 async function waitUntilReady(socket: string, startedMs: number): Promise<void> {
