@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { isObject } from '../../base/core/is-object.ts'
+import { decodeBytes } from '../../base/system/decode-text.ts'
 import { type DockerSettings, dockerSettingsOf, isInRanges, loopbackRanges } from './docker-rules.ts'
 
 export const dockerPaths = {
@@ -51,9 +52,7 @@ const stringsOf = (...values: unknown[]) => values.flat().filter((value) => type
 /** Like Docker, accepts a missing or empty file, and UTF-8 or UTF-16 with a byte order mark. */
 async function readDaemonFile(file: string): Promise<Readonly<Record<string, unknown>>> {
   try {
-    const bytes = await readFile(file)
-    const encoding = bytes[0] === 0xff ? 'utf-16le' : bytes[0] === 0xfe ? 'utf-16be' : 'utf-8'
-    const content: unknown = JSON.parse(new TextDecoder(encoding).decode(bytes).trim() || '{}')
+    const content: unknown = JSON.parse(decodeBytes(await readFile(file)).trim() || '{}')
     return isObject(content) ? content : {}
   } catch (error) {
     const code = systemErrorCode(error)

@@ -1,4 +1,5 @@
-// The syntax that kubectl accepts, although YAML 1.2 forbids it.
+// The syntax that kubectl accepts, although YAML 1.2 forbids it. Ordinary manifests use it, for example for a quoted JSON value
+// whose last line is indented like its key.
 
 import { CST, Lexer, type YAMLError } from 'yaml'
 

@@ -91,7 +91,7 @@ export function misreadText(text: string): (YamlProblem & { readonly at: number 
   if (star !== undefined) return { at: star, ...starProblem }
   let at = 0
   for (const line of text.split('\n')) {
-    const odd = oddCharacter(line.replace(/(?:^|[ \t])#.*$/, ''), true)
+    const odd = oddCharacter(line.replace(/(?:^|[ \t])#.*$/, ''))
     if (odd !== undefined) return { ...odd, at: at + odd.at }
     at += line.length + 1
   }

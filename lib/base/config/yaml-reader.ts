@@ -52,7 +52,12 @@ export function pointerTo(parent: string, key: string | number): string {
   return `${parent}/${String(key).replaceAll('~', '~0').replaceAll('/', '~1')}`
 }
 
-/** Converts YAML nodes to plain values within limits, and collects the problems that it finds. */
+/**
+ * Converts YAML nodes to plain values within limits, and collects the problems that it finds.
+ *
+ * The package's `toJS` cannot do this. Its errors have no position, and one quotes a password that begins with `*`. It returns circular
+ * values, and `maxAliasCount` does not limit the expanded size. Its `getIn` finds no position behind an alias or a merge key.
+ */
 export class YamlReader {
   readonly places = new Map<string, { key?: number; value: number }>()
   /** The source text of non-string scalars, such as `012`, by JSON pointer. */
@@ -110,7 +115,7 @@ export class YamlReader {
 
   #readScalar(node: Scalar, pointer: string): unknown {
     if (this.#options.isManifest) return node.value
-    this.#checkCharacters(node)
+    this.#checkCharacters(node, isSection(pointer))
     if (typeof node.value !== 'string' && node.value !== null && node.source !== undefined)
       this.typed.set(pointer, node.source)
     return node.value
@@ -203,11 +208,10 @@ export class YamlReader {
     return key.value === null ? undefined : key.source
   }
 
-  #checkCharacters(node: Scalar, isTop = false): void {
+  #checkCharacters(node: Scalar, isTop: boolean): void {
     const [start = 0, end = 0] = node.range ?? []
-    const odd = oddCharacter(this.#text.slice(start, end), node.type === 'PLAIN')
-    if (odd === undefined) return
-    this.problems.push({ ...odd, at: start + odd.at, isLocal: odd.isLocal && !isTop })
+    const odd = oddCharacter(this.#text.slice(start, end))
+    if (odd !== undefined) this.problems.push({ ...odd, at: start + odd.at, isLocal: !isTop })
   }
 
   #hasStopped(): boolean {

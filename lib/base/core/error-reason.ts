@@ -13,8 +13,6 @@ export type ErrorReason =
   | 'escaping-link'
   // Text and YAML
   | 'not-utf-8'
-  | 'unmarked-utf-16'
-  | 'invalid-utf-16'
   | 'byte-order-mark'
   | 'control-character'
   | 'lookalike'

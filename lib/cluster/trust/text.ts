@@ -2,7 +2,7 @@ import { constants, type Stats } from 'node:fs'
 import { type FileHandle, open } from 'node:fs/promises'
 import type { ErrorReason } from '../../base/core/error-reason.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
-import { decodeText, encodingMark, maxTextSizeBytes } from '../../base/system/decode-text.ts'
+import { decodeText, maxTextSizeBytes } from '../../base/system/decode-text.ts'
 import type { TrustText } from './credential-checks.ts'
 
 /**
@@ -51,9 +51,9 @@ export async function readTrustText(
     }
     if (bytesRead === 0) throw invalid('empty', `${what} is empty`, 'restore or regenerate the file')
     const content = bytes.subarray(0, bytesRead)
-    const mark = encodingMark(content)
+    const [mark] = /^(?:efbbbf|fffe|feff)/.exec(content.toString('hex', 0, 3)) ?? []
     if (isForContainerd && mark !== undefined) {
-      const begin = mark === 'utf-8' ? 'begins with a byte order mark' : 'is UTF-16'
+      const begin = mark === 'efbbbf' ? 'begins with a byte order mark' : 'is UTF-16'
       throw invalid(
         'byte-order-mark',
         `${what} ${begin}, which containerd cannot read`,

@@ -42,7 +42,7 @@ export function scanImages(value: unknown): readonly ScannedImage[] {
 export function imageProblem(image: string): string | undefined {
   if (placeholder.test(image)) return 'a placeholder'
   if (tryParseReference(image) !== undefined) return undefined
-  const odd = oddCharacter(image, true)
+  const odd = oddCharacter(image)
   return `not a valid image reference${odd === undefined ? '' : `: ${odd.message}`}`
 }
 

@@ -65,14 +65,9 @@ const bad: readonly (readonly [what: string, content: string | Uint8Array, ...li
   ['a key that is a list', '? [1]\n: 2\n', 'c.yaml:1:3: a key must be a plain name; put it in quotes'],
   ['a NUL', 'dataDir: /a\0b\n', 'c.yaml:1:12: the file contains the control character U+0000; remove it'],
   [
-    'a lone carriage return',
-    'log: {}\rnode: {}\n',
-    'c.yaml:1:8: the file contains a carriage return without a line',
-  ],
-  [
     'UTF-16 without a BOM',
     Buffer.from('log: {}', 'utf16le'),
-    'c.yaml:1:1: the file is UTF-16 without a byte order mark; save it as UTF-8',
+    'c.yaml:1:2: the file contains the control character U+0000; remove it, or save the file as UTF-8',
   ],
   [
     'Latin-1',

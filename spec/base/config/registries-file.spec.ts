@@ -240,11 +240,11 @@ mirrors:
     [
       'a.b\u200b: {}',
       'r.yaml:3:3: "a.b\u200b" is not a registry host',
-      'r.yaml:3:6: found a zero-width space (U+200B)',
+      'r.yaml:3:6: found an invisible or typographic character (U+200B)',
     ],
     [
       'a.b: {endpoint: [\u201chttps://m\u201d]}',
-      'r.yaml:3:20: found a typographic',
+      'r.yaml:3:20: found an invisible or typographic character (U+201C)',
       'r.yaml:3:20: the endpoint',
     ],
   ]

@@ -8,7 +8,7 @@ import { fc } from '../../support/fast-check.ts'
 const decode = (bytes: Uint8Array) => decodeText(bytes, 'f', 'CONFIG_INVALID')
 
 describe('the text of a file', () => {
-  const text = 'zürich: 東京 😀\r\nline 2\n'
+  const text = 'zürich: 東京 😀\u0085\r\nline 2\n'
 
   for (const [name, bytes] of Object.entries({
     'UTF-8': Buffer.from(text),
@@ -23,22 +23,22 @@ describe('the text of a file', () => {
     [
       'Latin-1',
       Buffer.from('a\ncaf\xe9', 'latin1'),
-      { reason: 'not-utf-8', line: 2, column: 4, values: ['0xE9', 'Latin-1'] },
+      { reason: 'not-utf-8', line: 2, column: 4, values: ['save it as UTF-8'] },
     ],
     [
       'UTF-16LE without a byte order mark',
       Buffer.from('mirrors', 'utf16le'),
-      { reason: 'unmarked-utf-16', line: 1, column: 1 },
+      { reason: 'control-character', line: 1, column: 2, values: ['UTF-8'] },
     ],
     [
       'UTF-16BE without a byte order mark',
       Buffer.from('mirrors:', 'utf16le').swap16(),
-      { reason: 'unmarked-utf-16' },
+      { reason: 'control-character', line: 1, column: 1, values: ['UTF-8'] },
     ],
     [
       'a truncated character',
       Buffer.from('\ufeffab', 'utf16le').subarray(0, 5),
-      { reason: 'invalid-utf-16', line: 1, column: 2 },
+      { reason: 'not-utf-8', line: 1, column: 2 },
     ],
     [
       'an escape sequence',
@@ -50,6 +50,9 @@ describe('the text of a file', () => {
       assert.throws(() => decode(bytes), errorWith({ code: 'CONFIG_INVALID', file: 'f', ...expected }))
     })
   }
+
+  it('may contain the replacement character, as K3s allows', () =>
+    assert.equal(decode(Buffer.from('# \ufffd\n')), '# \ufffd\n'))
 
   it('decodes or fails with a single error for arbitrary bytes', () => {
     fc.assert(

@@ -184,8 +184,8 @@ test('reports the cause and position of malformed or excessive input', () => {
   const cases = [
     ['kind: Pod\nimage: {{ .Values.image }}', /^app.yaml:2:8: .*unrendered template/],
     ['```yaml\nkind: Pod\n```\n', /^app.yaml:1:1: .*Markdown/],
-    ['spec:\n\u00a0\u00a0image: a:1\n', /^app.yaml:2:1: .*no-break space/],
-    ['kind:\u00a0Pod\nspec: {}\n', /^app.yaml:1:6: .*no-break space/],
+    ['spec:\n\u00a0\u00a0image: a:1\n', /^app.yaml:2:1: .*U\+00A0/],
+    ['kind:\u00a0Pod\nspec: {}\n', /^app.yaml:1:6: .*U\+00A0/],
     ['readme: |\n  ```\nspec:\n\timage: a\n', /^app.yaml:4:1: .*tab/],
     ['{"a": 1}\n{"b": ', /^app.yaml:2:1: .*not valid JSON/],
     ['kind: Pod\nspec: {image: a}\nkind: Pod\nspec: {image: b}', /^app.yaml:4:1: .*twice/],
