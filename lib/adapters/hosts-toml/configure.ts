@@ -23,7 +23,7 @@ import { prepareHosts, tidyHosts } from './hosts-tidy.ts'
 import { fileName, recordOf } from './hosts-toml.ts'
 import { loopbackTls } from './loopback-tls.ts'
 import { checkMirrorFiles, mirrorAccess } from './mirror-access.ts'
-import { copyNames, embedded, mirrorFilesOf, updateCopies, withOwnFile } from './mirror-files.ts'
+import { embedded, withOwnFile } from './mirror-files.ts'
 import { portAliases } from './nerdctl-rules.ts'
 import { removeProbeDirs } from './probe-hosts.ts'
 import { hostsWarnings } from './registries-limits.ts'
@@ -104,7 +104,7 @@ export async function planHostsChange(options: ConfigureOptions, plansLeft = max
   const earlyErrors = dryRun ? [] : await prepareHosts(certsDir, disk)
   const current = await readHosts(certsDir)
   const sharesNothing = registries.mirrors.names.length === 0 && !registries.mirrors.wildcard
-  const tlsFiles = mirrorFilesOf(config)
+  const tlsFiles = config.manageHosts ? embedded : config.trust
   const mirror = sharesNothing ? undefined : mirrorAccess(config, tlsFiles)
   const { files, notes, previous, asksMirror } = await completeHosts(
     { ...options, config, certsDir },
@@ -118,8 +118,7 @@ export async function planHostsChange(options: ConfigureOptions, plansLeft = max
       ? { node: recordOf(hosts.text)?.node, tls: tlsOf(hosts.text) }
       : [],
   )
-  const usesCopies = asksMirror && ![embedded, config.trust].includes(tlsFiles)
-  if (asksMirror && tlsFiles !== embedded && !options.withoutMirror) await checkMirrorFiles(config, tlsFiles)
+  if (asksMirror && tlsFiles !== embedded && !options.withoutMirror) await checkMirrorFiles(config)
   const existing = written.flatMap((file) => (file.node === node && file.tls) || [])
   const tls =
     asksMirror && tlsFiles === embedded
@@ -137,16 +136,9 @@ export async function planHostsChange(options: ConfigureOptions, plansLeft = max
     current,
     otherNodes: [...new Set(written.flatMap((file) => (file.node !== node && file.node) || []))],
     async apply() {
-      // The operator's own files may name the copies too.
-      const isNamed = current.some(({ original }) => copyNames.some((name) => original?.text.includes(name)))
-      if (usesCopies || (isNamed && config.manageHosts)) await updateCopies(config, disk)
       const { errors, isOutdated } = await applyHosts(certsDir, plan.operations, disk)
       if (isOutdated && plansLeft > 1) return (await planHostsChange(options, plansLeft - 1)).apply()
-      throwFirst([
-        ...errors,
-        ...earlyErrors,
-        ...(await tidyHosts(certsDir, disk, { keepsCopies: usesCopies })),
-      ])
+      throwFirst([...errors, ...earlyErrors, ...(await tidyHosts(certsDir, disk))])
     },
   }
 }
@@ -160,7 +152,7 @@ async function completeHosts(
   const { config, registries, certsDir } = options
   const { desired, notes, needsAliases, previous } = await wantedHosts({ ...options, mirror }, current)
   const isMachinePath = await visiblePaths(certsDir, registries, current)
-  // Embedded material and copies do not exist until `apply`. Trust files have the same path on the host as in a container.
+  // Embedded material does not exist until `apply`. Trust files have the same path on the host as in a container.
   const isVisible = (path: string) =>
     [mirror?.ca, mirror?.clientCert].includes(path)
       ? mirror?.ca === config.trust.serverCa

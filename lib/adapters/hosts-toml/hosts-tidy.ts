@@ -53,13 +53,9 @@ export async function prepareHosts(certsDir: string, disk: HostsDisk): Promise<S
  * Removes the backups, markers, stand-ins and TLS files that nothing needs any longer. A backup can hold replaced credentials.
  * @throws StarlingError CONFIG_INVALID
  */
-export async function tidyHosts(
-  certsDir: string,
-  disk: HostsDisk,
-  { keepsCopies = false } = {},
-): Promise<StarlingError[]> {
+export async function tidyHosts(certsDir: string, disk: HostsDisk): Promise<StarlingError[]> {
   const found = await readHosts(certsDir)
-  const unusedTls = keepsCopies || found.some((state) => mentions(state, copyNames)) ? [] : [...copyNames]
+  const unusedTls = found.some((state) => mentions(state, copyNames)) ? [] : [...copyNames]
   const present = await readdir(certsDir).catch((): string[] => [])
   const tlsFiles = unusedTls.filter((name) => present.includes(name)).map((name) => join(certsDir, name))
   const errors = await inEachFolder(certsDir, async (folder, dir) => {

@@ -6,7 +6,7 @@ import { StarlingError } from '../../base/core/errors.ts'
 import { readHosts } from './hosts-folder.ts'
 import { effectiveHosts } from './hosts-lookup.ts'
 import { tlsLinkNames } from './migration.ts'
-import { copiesIn, type MirrorFiles, mirrorFilesProblem } from './mirror-files.ts'
+import { copyNames, type MirrorFiles, mirrorFilesProblem } from './mirror-files.ts'
 import type { MirrorAccess } from './registry-hosts.ts'
 
 /**
@@ -26,7 +26,7 @@ export function mirrorAccess(config: NodeConfig, files: MirrorFiles = config.tru
 
 /** Whether a generated hosts.toml names TLS files of this node, or their copies, that containerd cannot load. */
 export async function hasBrokenMirrorEntry({ certsDir, trust }: NodeConfig): Promise<boolean> {
-  const ownKeys = [trust.clientKey, copiesIn(certsDir).clientKey, tlsLinkNames[1]]
+  const ownKeys = [trust.clientKey, join(certsDir, copyNames[1]), tlsLinkNames[1]]
   for (const state of await readHosts(certsDir)) {
     const { hosts, server } = effectiveHosts(state)
     for (const { ca: [ca = ''] = [], client: [[cert = '', key = cert] = []] = [] } of [...hosts, server]) {
@@ -43,15 +43,7 @@ export async function hasBrokenMirrorEntry({ certsDir, trust }: NodeConfig): Pro
  * A hosts.toml that names a missing file makes every pull of its registry fail.
  * @throws StarlingError TRUST_FILE_INVALID
  */
-export async function checkMirrorFiles({ trust }: NodeConfig, files: MirrorFiles): Promise<void> {
-  if (files !== trust) {
-    // Existing copies remain usable while the node restores its data directory.
-    const problem = (await mirrorFilesProblem(files)) && (await mirrorFilesProblem(trust))
-    if (problem === undefined) return
-    throw new StarlingError('TRUST_FILE_INVALID', `containerd cannot connect to the mirror: ${problem}`, {
-      hint: 'a running node generates this file if it can write to its data directory',
-    })
-  }
+export async function checkMirrorFiles({ trust }: NodeConfig): Promise<void> {
   for (const file of [trust.serverCa, trust.clientCert, trust.clientKey]) {
     await access(file, constants.R_OK).catch((error: unknown) => {
       throw new StarlingError(

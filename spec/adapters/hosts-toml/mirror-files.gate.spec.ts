@@ -10,7 +10,6 @@ import { refusedPulls } from '../../../lib/adapters/hosts-toml/hosts-coverage.ts
 import { createHostsTomlSync } from '../../../lib/adapters/hosts-toml/hosts-toml-sync.ts'
 import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
-import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import { initTrust } from '../../../lib/cluster/trust/init.ts'
 import { createMetrics } from '../../../lib/node/ops/metrics.ts'
 import { withdrawIfBroken } from '../../../lib/node/withdraw.ts'
@@ -33,10 +32,11 @@ describe('the TLS files that hosts.toml names', () => {
   })
   after(() => folder[Symbol.asyncDispose]())
 
-  /** By default, the trust files are in the data directory. */
-  async function setUp(trustDir = 'data/issued', mode = 'proxy') {
+  /** The trust files are in the data directory. */
+  async function setUp() {
+    const trustDir = 'data/issued'
     const dir = join(folder.path, String(++count))
-    const text = `{dataDir: data, certsDir: certs.d, registries: ../registries.yaml, manageHosts: true, transfer: {mode: ${mode}}, trust: {dir: ${trustDir}}}`
+    const text = `{dataDir: data, certsDir: certs.d, registries: ../registries.yaml, manageHosts: true, trust: {dir: ${trustDir}}}`
     const config = parseConfig(text, 'c.yaml', { hostname: 'h', folder: dir })
     const { certsDir } = config
     const issue = (name: string) =>
@@ -95,21 +95,6 @@ describe('the TLS files that hosts.toml names', () => {
     assert.equal(await refused(), undefined)
   })
 
-  it('with redirects, are private copies that follow a renewal and outlive the data directory', async () => {
-    const { config, issue, poll, sync, refused, hostsOf, client } = await setUp('data/issued', 'redirect')
-    await poll()
-    await issue('renewed')
-    await poll()
-    assert.ok((await readFile(client, 'utf8')).includes(await readFile(config.trust.clientKey, 'utf8')))
-    assert.equal((await stat(client)).mode & 0o777, 0o600)
-    await rm(config.dataDir, { recursive: true })
-    await poll()
-    assert.deepEqual(
-      [await refused(), sync.problem(), await hostsOf('a.test')],
-      [undefined, undefined, ['https://127.0.0.1:6443']],
-    )
-  })
-
   it('stay usable in a moved certs.d', async () => {
     const { certsDir, poll } = await setUp()
     await poll()
@@ -117,43 +102,19 @@ describe('the TLS files that hosts.toml names', () => {
     assert.equal(await refusedPulls(`${certsDir}.moved`, registries), undefined)
   })
 
-  it("stay and are renewed while the operator's file names them", async () => {
-    const { config, certsDir, issue, poll, refused, client } = await setUp('data/issued', 'redirect')
+  it("lose the copies of the node's key that 0.14.0 made for redirects, once no file names them", async () => {
+    const { config, certsDir, poll, refused, client } = await setUp()
     await poll()
+    const own = join(certsDir, 'own.test/hosts.toml')
+    const pems = [config.trust.clientCert, config.trust.clientKey].map((file) => readFile(file, 'utf8'))
+    await writeFile(client, (await Promise.all(pems)).join('\n'), { mode: 0o600 })
     await mkdir(join(certsDir, 'own.test'))
-    await writeFile(
-      join(certsDir, 'own.test/hosts.toml'),
-      `[host."https://127.0.0.1:6443"]\nclient = "${client}"\n`,
-    )
-    await issue('renewed')
-    await configureHosts({
-      config: { ...config, transfer: { mode: 'proxy' } } as NodeConfig,
-      registries,
-    })
-    assert.ok((await readFile(client, 'utf8')).includes(await readFile(config.trust.clientKey, 'utf8')))
-    await cleanupHosts({ certsDir })
-    assert.equal(await refused(), undefined)
-  })
-
-  it('are restored if a copy is damaged', async () => {
-    const { poll, refused, client } = await setUp('data/issued', 'redirect')
-    await poll()
-    await writeFile(client, '')
-    await poll()
-    assert.equal(await refused(), undefined)
-  })
-
-  it("are no longer named while a user's own file is missing, and endpoints stay", async () => {
-    const { config, issue, poll, sync, refused, hostsOf, client } = await setUp('etc', 'redirect')
-    await poll()
+    await writeFile(own, `[host."https://127.0.0.1:6443"]\nclient = "${client}"\n`)
+    await configureHosts({ config, registries })
+    assert.deepEqual([existsSync(client), await refused()], [true, undefined])
+    await rm(own)
+    await configureHosts({ config, registries })
     assert.equal(existsSync(client), false)
-    await rm(config.trust.clientKey)
-    await poll()
-    assert.deepEqual([await refused(), await hostsOf('b.test')], [undefined, ['https://cache.test/v2']])
-    assert.ok(sync.problem()?.includes(config.trust.clientKey))
-    await issue('first')
-    await poll()
-    assert.equal((await hostsOf('b.test')).length, 2)
   })
 
   it('are withdrawn at startup only if the entry of an earlier release is broken', async () => {
@@ -181,20 +142,19 @@ describe('the TLS files that hosts.toml names', () => {
     assert.deepEqual(await readdir(certsDir), ['.made-by-starling', 'a.test'])
   })
 
-  for (const mode of ['proxy', 'redirect'])
-    it(`are usable after a crash between any two writes in the mode ${mode}`, async () => {
-      const { config, certsDir, refused } = await setUp('data/issued', mode)
-      for (let step = 1, isDone = false; !isDone; step++) {
-        const { disk } = dyingDisk(step)
-        isDone = await configureHosts({ config, registries, disk })
-          .then(() => cleanupHosts({ certsDir, disk }))
-          .then(
-            () => true,
-            () => false,
-          )
-        assert.equal(await refused(), undefined, `step ${step}`)
-        await cleanupHosts({ certsDir })
-        assert.equal(existsSync(certsDir), false, `step ${step}`)
-      }
-    })
+  it('are usable after a crash between any two writes', async () => {
+    const { config, certsDir, refused } = await setUp()
+    for (let step = 1, isDone = false; !isDone; step++) {
+      const { disk } = dyingDisk(step)
+      isDone = await configureHosts({ config, registries, disk })
+        .then(() => cleanupHosts({ certsDir, disk }))
+        .then(
+          () => true,
+          () => false,
+        )
+      assert.equal(await refused(), undefined, `step ${step}`)
+      await cleanupHosts({ certsDir })
+      assert.equal(existsSync(certsDir), false, `step ${step}`)
+    }
+  })
 })

@@ -54,17 +54,15 @@ const documents = some<ConfigDocument>({
   registry: some({
     listen: oneOrMore(endpoint(10_000)),
     plainListen: fc.constant('127.0.0.1:5004'),
+    stallTimeout: duration(100, 300_000),
     workers: fc.integer({ min: 1, max: 64 }),
     maxConnections: fc.integer({ min: 1, max: 65_535 }),
   }),
   transfer: some({
-    mode: fc.constantFrom('proxy' as const, 'redirect', 'auto'),
     verify: fc.constantFrom('full' as const, 'off'),
-    stallTimeout: duration(100, 300_000),
     stripeThreshold: fc.constantFrom('0B', '10MB', '1.5GiB'),
     quarantine: duration(1000, 86_400_000),
     stripeWidth: fc.integer({ min: 1, max: 16 }),
-    relay: fc.boolean(),
     upload: flow,
     download: flow,
   }),
