@@ -25,7 +25,7 @@ interface NameRevision {
 
 /** Ends every earlier import of a name. */
 export interface Removal extends NameRevision {
-  /** The nodes only unpin the image. Version 0.7.0 rejects such an entry, and so deletes nothing either. */
+  /** The nodes only unpin the image. */
   readonly keepsImage?: true
 }
 
@@ -40,7 +40,7 @@ export interface Build extends NameRevision {
   readonly maxDiskPercent: number
   /** The mirrored repository under which nodes copy a `localhost` image. */
   readonly via?: string
-  /** The archive's other spellings of the name, under which nodes store it too. Versions up to 0.11.0 drop this field. */
+  /** The archive's other spellings of the name, under which nodes store it too. */
   readonly spellings?: readonly string[]
 }
 
@@ -126,7 +126,7 @@ function isCount(value: unknown, max: number): value is number {
 
 /** Returns the entries in force, newest first. A build stays until later ones cover all its platforms. */
 export function mergeEntries(entries: readonly Entry[]): Entry[] {
-  // An entry precedes the copy of it that an older version has saved.
+  // Migration: versions up to 0.11.0 saved an entry without its spellings, so the complete entry precedes that copy.
   const rankOf = (entry: Entry) => `${keyOf(entry)} ${'spellings' in entry ? 0 : 1}`
   const sorted = entries.toSorted((a, b) => b.revision - a.revision || (rankOf(a) < rankOf(b) ? -1 : 1))
   const covered = new Map<string, ReadonlySet<string> | 'all'>()

@@ -42,8 +42,8 @@ export function privateNameProblem(text: string): string | undefined {
 }
 
 /**
- * Identifies a `private` setting and its exceptions in 16 hex digits. Order and redundant entries make no difference. Without
- * exceptions, the value is that of earlier releases.
+ * Identifies a `private` setting and its exceptions in 16 hex digits. Order and redundant entries make no difference. Members compare the value,
+ * so its derivation is part of the wire format.
  */
 export function hashPrivate({
   mode,

@@ -1,10 +1,7 @@
 import type { ErrorReason } from './error-reason.ts'
 import { withoutSecrets } from './secret-text.ts'
 
-/**
- * All error codes, which docs/reference/errors.md explains. The descriptions are literal types in the released API, so they must not
- * be reworded.
- */
+/** All error codes, which docs/reference/errors.md explains. */
 export const errorCodes = {
   CONFIG_INVALID: 'The configuration file cannot be used',
   REGISTRIES_INVALID: 'The registries file cannot be used',

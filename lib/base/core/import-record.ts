@@ -13,9 +13,9 @@ export interface ImportRecord {
   readonly importedMs: number
   /** Empty if the image runs anywhere. */
   readonly platforms: readonly string[]
-  /** Absent in version 0.6.0, like the entry's other fields. */
+  /** Absent in a record that 0.6.0 has stored, like the entry's other fields. */
   readonly sizeBytes?: number
-  /** Version 0.6.0 ignores a record without these two lists, which are now empty. */
+  /** Both lists are always empty. They are written because 0.14.0 rejects a record without them after a rollback. */
   readonly holders: readonly string[]
   readonly missed: readonly string[]
 }

@@ -36,7 +36,7 @@ describe('the TLS files that hosts.toml names', () => {
   async function setUp() {
     const trustDir = 'data/issued'
     const dir = join(folder.path, String(++count))
-    const text = `{dataDir: data, certsDir: certs.d, registries: ../registries.yaml, manageHosts: true, trust: {dir: ${trustDir}}}`
+    const text = `{dataDir: data, certsDir: certs.d, registries: ../registries.yaml, manageHosts: true, private: [], resolveTags: true, trust: {dir: ${trustDir}}}`
     const config = parseConfig(text, 'c.yaml', { hostname: 'h', folder: dir })
     const { certsDir } = config
     const issue = (name: string) =>
@@ -117,7 +117,7 @@ describe('the TLS files that hosts.toml names', () => {
     assert.equal(existsSync(client), false)
   })
 
-  it('are withdrawn at startup only if the entry of an earlier release is broken', async () => {
+  it('are withdrawn at startup only if an entry that names the trust files is broken', async () => {
     const { config, refused, hostsOf } = await setUp()
     await configureHosts({ config: { ...config, manageHosts: false }, registries })
     await withdrawIfBroken(config, log)
