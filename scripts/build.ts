@@ -11,7 +11,6 @@ import { basename, dirname, join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 import { type InputOption, type OutputOptions, type RolldownOutput, rolldown } from 'rolldown'
 import { lazyBuiltins, precompute } from './bundle-plugins.ts'
-import { writePausePrograms } from './pause-program.ts'
 import { projectDir, readPackageFile } from './project.ts'
 import { thirdPartyNotices } from './third-party.ts'
 
@@ -56,7 +55,6 @@ export async function buildPackage(target: string, skipDeclarations = false): Pr
     // npm pack drops symbolic links.
     await cp(join(projectDir, file), join(target, file), { recursive: true, dereference: true })
   }
-  await writePausePrograms(join(target, 'libexec'))
   await writeFile(join(target, `${publicApi}.js`), entryOf(bundled))
   const modules = [bundled, ...transients]
     .flatMap(({ output }) => output)

@@ -7,11 +7,14 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { configJsonSchema, containerdStore } from '../lib/base/config/config-schema.ts'
 import { type TextFormatName, textFormats } from '../lib/base/config/formats.ts'
+import { removedSettings } from '../lib/base/config/removed-settings.ts'
 import type { Schema } from '../lib/base/config/schema-parts.ts'
 import { parseDurationMs, parseSizeBytes, sizeUnits } from '../lib/base/core/units.ts'
 import { projectDir } from './project.ts'
 
 export const valuesSchemaFile = join(projectDir, 'deploy', 'helm', 'starling', 'values.schema.json')
+/** Helm's schema errors cannot name a replacement, so the schema accepts these settings, and a template rejects them. */
+export const removedSettingsFile = join(valuesSchemaFile, '..', 'removed-settings.json')
 
 const durationUnits = ['ms', 's', 'm', 'h', 'd']
 const minRateBytes = 256 * 2 ** 10
@@ -128,6 +131,17 @@ function withVariables(schema: Schema): Schema {
 
 const propertiesOf = (schema: Schema) => schema.properties as Readonly<Record<string, Schema>>
 
+/** Makes a translated schema accept a removed key, or a removed value, also as an entry of a mapping. */
+function accepting(schema: Schema, [key, ...below]: readonly string[], value?: string): Schema {
+  if (key !== undefined) {
+    const properties = propertiesOf(schema)
+    return { ...schema, properties: { ...properties, [key]: accepting(properties[key] ?? {}, below, value) } }
+  }
+  if (value === undefined) return {}
+  const hasEntry = { type: 'object', not: { additionalProperties: { not: { const: value } } } }
+  return { if: { anyOf: [{ const: value }, hasEntry] }, else: schema }
+}
+
 /** The `definitions` of values.schema.json, to which its hand-written `properties` refer. */
 export function chartDefinitions(): Schema {
   const byRegistry = (schema: Schema = {}) => ({
@@ -145,11 +159,15 @@ export function chartDefinitions(): Schema {
       ]),
     ),
     namespaces: translate(propertiesOf(containerdStore).namespaces ?? {}),
-    config: translate({ ...configJsonSchema, properties }),
+    config: removedSettings.reduce(
+      (schema, { key, value }) => accepting(schema, key.split('.'), value),
+      translate({ ...configJsonSchema, properties }),
+    ),
   }
 }
 
 if (import.meta.main) {
   const schema = { ...JSON.parse(readFileSync(valuesSchemaFile, 'utf8')), definitions: chartDefinitions() }
   writeFileSync(valuesSchemaFile, JSON.stringify(schema, undefined, 2))
+  writeFileSync(removedSettingsFile, JSON.stringify(removedSettings, undefined, 2))
 }

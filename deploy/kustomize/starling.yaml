@@ -43,8 +43,7 @@ metadata:
 type: Opaque
 stringData:
   config.yaml: |
-    # revision: 56333acb3663
-    # unchosen: private resolveTags
+    # revision: 0d27a98f031a
     bootstrap:
     - starling-nodes:5001
     certsDir: /etc/containerd/certs.d
@@ -53,6 +52,13 @@ stringData:
     health:
       listen: '*:5003'
       metrics: true
+    keepUsed:
+      budget: 10%
+      copies: 2
+      crossZones: false
+      enabled: true
+      exclude: []
+      period: 35d
     manageHosts: true
     node:
       name: ${NODE_NAME}
@@ -60,11 +66,15 @@ stringData:
     p2p:
       advertise: ${NODE_IP}
       listen: '*:5001'
+    private: credentials
+    public:
+      duringOutage: namespaces
+      repositories: []
     registries: /etc/starling/registries.yaml
     registry:
       listen: '*:5002'
     removeHostsAtStop: true
-    resolveTags: true
+    resolveTags: current
     store:
       contentPath: /var/lib/containerd/io.containerd.content.v1.content
       namespaces:
@@ -77,6 +87,34 @@ stringData:
     configs: {}
     mirrors:
       '*': {}
+---
+# Source: starling/templates/node-access.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: starling.starling
+  labels:
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/instance: "starling"
+    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/managed-by: Helm
+rules:
+  # RBAC cannot restrict a list to the pods of one node.
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+---
+# Source: starling/templates/node-access.yaml
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: starling.starling
+  labels:
+    app.kubernetes.io/name: starling
+    app.kubernetes.io/instance: "starling"
+    app.kubernetes.io/version: "0.14.0"
+    app.kubernetes.io/managed-by: Helm
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: starling.starling}
+subjects:
+  - {kind: ServiceAccount, name: "starling", namespace: "starling"}
 ---
 # Source: starling/templates/peer-access.yaml
 # The EndpointSlices name the expected nodes, and the peers' addresses while cluster DNS fails.
@@ -145,9 +183,9 @@ metadata:
     starling/keys-outside-release: "true"
     # "kubectl starling uninstall" releases the pins of the pod's images through this socket.
     starling/pin-socket: "/run/containerd/containerd.sock"
-    # "kubectl starling pause" can remove the mirror entries that a crashed pod of this version has left.
+    # "kubectl starling pause" can remove the mirror entries that a crashed pod has left.
     starling/withdraws: "true"
-    starling/config-revision: "56333acb3663"
+    starling/config-revision: "0d27a98f031a"
 spec:
   selector:
     matchLabels:
@@ -204,6 +242,31 @@ spec:
         seLinuxOptions:
           level: s0
           type: spc_t
+      initContainers:
+        # The paths differ between nodes, and a missing one would keep the pod from starting, so the files are copied.
+        # Like containerd, this container can read a file in a user's private directory.
+        - name: host-cas
+          image: starling:0.14.0
+          imagePullPolicy: IfNotPresent
+          resources:
+            limits:
+              memory: 512Mi
+            requests:
+              cpu: 100m
+              memory: 128Mi
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              add:
+              - DAC_READ_SEARCH
+              drop:
+              - ALL
+            readOnlyRootFilesystem: true
+          terminationMessagePolicy: FallbackToLogsOnError
+          args: [installer, copy-cas, "/etc/containerd/certs.d", /etc/starling-cas]
+          volumeMounts:
+            - {name: host, mountPath: /host, readOnly: true}
+            - {name: host-cas, mountPath: /etc/starling-cas}
       containers:
         - name: starling
           image: "starling:0.14.0"
@@ -223,6 +286,7 @@ spec:
             - agent
             - --config
             - /etc/starling/config.yaml
+            - --list-pods
           env:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: NODE_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
@@ -233,6 +297,9 @@ spec:
             - {name: NODE_EXTERNAL_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
             - {name: STARLING_PEER_SERVICE, value: $(STARLING_POD_NAMESPACE)/starling-nodes}
             - {name: NODE_ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+            - {name: STARLING_HOST_CA_DIR, value: /etc/starling-cas}
+            - {name: SSL_CERT_FILE, value: /etc/starling-cas/system.pem}
+            - {name: SSL_CERT_DIR, value: "/etc/ssl/certs:/etc/starling-system-cas"}
           ports:
             - {name: p2p, containerPort: 5001}
             - {name: p2p-udp, containerPort: 5001, protocol: UDP}
@@ -271,6 +338,8 @@ spec:
             # "starling check" reads containerd's config.toml, which is usually next to certs.d.
             - {name: containerd-config, mountPath: /etc/containerd, readOnly: true}
             - {name: certs, mountPath: /etc/containerd/certs.d}
+            - {name: host-cas, mountPath: /etc/starling-cas, readOnly: true}
+            - {name: system-cas, mountPath: /etc/starling-system-cas, readOnly: true}
       volumes:
         - {name: config, secret: {secretName: starling, defaultMode: 0400}}
         - {name: authority, secret: {secretName: starling-authority, defaultMode: 0400}}
@@ -282,3 +351,7 @@ spec:
         - {name: content, hostPath: {path: /var/lib/containerd/io.containerd.content.v1.content, type: Directory}}
         - {name: containerd-config, hostPath: {path: /etc/containerd, type: DirectoryOrCreate}}
         - {name: certs, hostPath: {path: /etc/containerd/certs.d, type: DirectoryOrCreate}}
+        - {name: host, hostPath: {path: /, type: Directory}}
+        - {name: host-cas, emptyDir: {}}
+        # Shows a CA that is added later, unless the directory only links to its bundle.
+        - {name: system-cas, hostPath: {path: /etc/ssl/certs, type: DirectoryOrCreate}}

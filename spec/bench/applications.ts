@@ -1,5 +1,4 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { initialKeepValues } from '../../lib/tools/cluster-installer/plan/keep-values.ts'
 import { holdersOf, type Lab, type LabNode, registry } from '../integration/containerd-lab.ts'
 import { kubeletPull } from '../integration/cri-rollout.ts'
 import { sentByUpstream } from '../integration/flights-lab.ts'
@@ -140,7 +139,7 @@ export const applications: Benchmark = {
         for (const [name, bin] of variants) {
           const configure = (config: object) => ({
             ...config,
-            ...(name === 'keepUsed' && initialKeepValues),
+            ...(name === 'keepUsed' && { keepUsed: { enabled: true } }),
             ...installed,
           })
           const setup = {

@@ -1,6 +1,5 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
-import { initialKeepValues } from '../../lib/tools/cluster-installer/plan/keep-values.ts'
 import { registry } from '../integration/containerd-lab.ts'
 import { startKeepLab } from '../integration/keep-lab.ts'
 import { builtBin } from '../support/built.ts'
@@ -57,7 +56,7 @@ async function idle(log: (line: string) => void, count: number): Promise<Table> 
   await Promise.all(nodes.map((node) => node.start(startTimeoutMs)))
   const off = await sample('off')
   const startedMs = performance.now()
-  for (const node of nodes) await editConfig(node, (config) => ({ ...config, ...initialKeepValues }))
+  for (const node of nodes) await editConfig(node, (config) => ({ ...config, keepUsed: { enabled: true } }))
   for (const node of nodes)
     await eventually(async () => (await node.metric('starling_kept_copies')) === count, {
       timeoutMs: 1_800_000,

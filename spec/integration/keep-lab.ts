@@ -3,7 +3,6 @@ import { rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { keptNamespace } from '../../lib/base/core/kept-image.ts'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
-import { initialKeepValues } from '../../lib/tools/cluster-installer/plan/keep-values.ts'
 import { mountDisk } from '../robustness/disk.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { openCri } from '../support/cri/client.ts'
@@ -25,7 +24,7 @@ export async function startKeepLab(
   const diskOf = (index: number) => join(path, String(index))
   for (let index = 0; index < (options.nodes ?? 3); index++)
     await mountDisk(diskOf(index), undo, options.diskBytes)
-  const settings = { resolveTags: 'current', private: 'credentials', ...initialKeepValues }
+  const settings = { resolveTags: 'current', private: 'credentials', keepUsed: { enabled: true } }
   const lab = await startLab({
     cri: true,
     diskOf,

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { it } from 'node:test'
+import { describe, it } from 'node:test'
 import { parse } from 'yaml'
+import { removedSettings } from '../../lib/base/config/removed-settings.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
-import { runOrFail } from '../support/processes.ts'
+import { runOrFail, runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 
 const helm = await findOrFetch('helm')
@@ -13,6 +14,86 @@ const template = [
   '--show-only=templates/secret.yaml',
   '--values=-',
 ]
+
+for (const name of ['helm', 'helm3'] as const) {
+  const program = await findOrFetch(name)
+
+  describe(`the chart's values with ${name}`, { skip: 'missing' in program && program.missing }, () => {
+    const render = (values: object, ...args: readonly string[]) =>
+      runToEnd('path' in program ? program.path : name, [...template, ...args], {
+        input: JSON.stringify({ image: { repository: 'starling' }, ...values }),
+      })
+    async function fileWith(file: string, values: object, ...args: readonly string[]) {
+      const { code, stdout, stderr } = await render(values, ...args)
+      assert.equal(code, 0, stderr)
+      return parse(parse(stdout).stringData[file])
+    }
+    async function rulesWith(values: object) {
+      const config = await fileWith('config.yaml', values)
+      return [config.private, config.resolveTags, config.public.duringOutage, config.keepUsed.enabled]
+    }
+
+    it('write the safe defaults explicitly, also for an empty value', async () => {
+      for (const values of [{}, { private: '', resolveTags: '' }, { private: null, resolveTags: null }])
+        assert.deepEqual(await rulesWith(values), ['credentials', 'current', 'namespaces', true])
+    })
+
+    it('keep each choice, also under config', async () => {
+      for (const resolveTags of [true, false]) {
+        const chosen = {
+          private: [],
+          resolveTags,
+          public: { duringOutage: false },
+          keepUsed: { enabled: false },
+        }
+        for (const values of [chosen, { config: chosen }])
+          assert.deepEqual(await rulesWith(values), [[], resolveTags, false, false])
+      }
+    })
+
+    it('check the tags of each registry that a map does not name', async () => {
+      const chosen = { resolveTags: { 'a.test': false } }
+      for (const values of [chosen, { config: chosen }])
+        assert.deepEqual((await rulesWith(values))[1], { '*': 'current', 'a.test': false })
+      assert.deepEqual((await rulesWith({ resolveTags: { '*': false } }))[1], { '*': false })
+    })
+
+    it('fail with the replacement of each removed setting, in every place', async () => {
+      for (const { key, value, replacement } of removedSettings) {
+        const paths = [key, ...(key === 'resolveTags' ? [`${key}.docker\\.io`] : [])]
+        for (const path of paths.flatMap((one) => [`config.${one}`, ...(key.includes('.') ? [] : [one])])) {
+          const { stderr } = await render({}, `--set=${path}=${value ?? false}`)
+          assert.ok(stderr.includes(replacement) && stderr.includes(`--set '${path}=null'`), stderr)
+        }
+      }
+      assert.deepEqual((await fileWith('config.yaml', {}, '--set=config.transfer.mode=null')).transfer, {})
+    })
+
+    it('fail if the defaults of a chart without keepUsed were carried over', async () => {
+      const { stderr } = await render({ private: [], resolveTags: true, keepUsed: null }, '--is-upgrade')
+      assert.match(stderr, /--reset-then-reuse-values/)
+    })
+
+    it("get a preset's endpoints only for registries that are shared, not blocked, and have none", async () => {
+      const preset = `--values=${join(projectDir, 'deploy/helm/starling/presets/bottlerocket.yaml')}`
+      const mirrorsWith = async (values: object, ...args: readonly string[]) =>
+        (await fileWith('registries.yaml', values, preset, ...args)).mirrors
+      const hub = { endpoint: ['https://registry-1.docker.io'] }
+      const own = { endpoint: ['https://cache.test'] }
+      assert.partialDeepStrictEqual(await mirrorsWith({}), { '*': {}, 'docker.io': hub, 'quay.io': {} })
+      assert.deepEqual(await mirrorsWith({ mirrors: { 'docker.io': null, 'quay.io': own } }), {
+        'docker.io': hub,
+        'quay.io': own,
+      })
+      assert.deepEqual(await mirrorsWith({ mirrors: { '*': own } }), { '*': own })
+      assert.equal(
+        (await mirrorsWith({ config: { blockedRegistries: ['docker.io'] } }))['docker.io'],
+        undefined,
+      )
+      assert.deepEqual(await mirrorsWith({}, '--set=containerd.manageHosts=true'), { '*': {} })
+    })
+  })
+}
 
 it('takes the timing of probes from values, and has the same defaults without them', {
   skip: 'missing' in helm && helm.missing,

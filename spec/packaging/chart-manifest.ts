@@ -13,6 +13,9 @@ interface PodSpec {
     readonly hostPath?: { readonly path: string }
     readonly secret?: { readonly items?: unknown }
   }[]
-  readonly initContainers?: readonly { readonly name: string }[]
+  readonly initContainers?: readonly {
+    readonly name: string
+    readonly volumeMounts?: readonly { readonly name: string }[]
+  }[]
   readonly containers: readonly { readonly volumeMounts: readonly { readonly name: string }[] }[]
 }

@@ -13,15 +13,6 @@ const given = ['--set', 'image.repository=starling,trust.existingSecret=starling
 describe('an installation of the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
   const run = (...args: string[]) => runToEnd('path' in helm ? helm.path : 'helm', args)
 
-  it('advises private in its notes until it is set', async () => {
-    const words = ['install', 'starling', chart, '--dry-run=client', ...given]
-    const advises = async (...args: string[]) =>
-      (await run(...words, ...args)).stdout.includes('--set private=credentials')
-    assert.equal(await advises(), true)
-    assert.equal(await advises('--set', 'private={a.test}'), false)
-    assert.equal(await advises('--set', 'config.private=auto'), false)
-  })
-
   it('prints notes that fit on one screen, with the next command and links that exist', async () => {
     const words = ['install', 'starling', chart, '--namespace', 'starling', '--dry-run=client', ...given]
     const wordiest = ['--set', 'startupTaint=true,podMonitor.enabled=true,prometheusRule.enabled=true']
@@ -38,13 +29,15 @@ describe('an installation of the Helm chart', { skip: 'missing' in helm && helm.
     }
   })
 
-  it('warns if "*" without a value removes the wildcard', async () => {
-    const warns = async (mirrors: string) => {
-      const values = ['--set', 'private=credentials', '--set-json', `mirrors=${mirrors}`]
-      return (
-        await run('install', 'starling', chart, '--dry-run=client', ...given, ...values)
-      ).stdout.includes('WARNING')
-    }
-    assert.deepEqual([await warns('{"*": null, "a.test": null}'), await warns('{"*": null}')], [true, false])
+  it("warns if the plain listener knows no registry's endpoints", async () => {
+    const warns = async (...args: string[]) =>
+      (await run('install', 'starling', chart, '--dry-run=client', ...given, ...args)).stdout.includes(
+        'WARNING',
+      )
+    const listener = '--set=containerd.manageHosts=false,ports.plain=5004'
+    assert.deepEqual(
+      [await warns(listener), await warns(`--values=${chart}/presets/gke.yaml`)],
+      [true, false],
+    )
   })
 })

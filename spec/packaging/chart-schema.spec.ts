@@ -4,12 +4,15 @@ import { describe, it } from 'node:test'
 import { Ajv } from 'ajv'
 import { parseConfig } from '../../lib/base/config/config-file.ts'
 import { type TextFormatName, textFormats } from '../../lib/base/config/formats.ts'
-import { chartDefinitions, valuesSchemaFile } from '../../scripts/chart-schema.ts'
+import { findRemovedSettings, removedSettings } from '../../lib/base/config/removed-settings.ts'
+import { chartDefinitions, removedSettingsFile, valuesSchemaFile } from '../../scripts/chart-schema.ts'
 import { fc } from '../support/fast-check.ts'
 
 const schema = JSON.parse(readFileSync(valuesSchemaFile, 'utf8'))
 const ajv = new Ajv({ strict: false, unicodeRegExp: false }).addSchema(schema, 'values')
-const chartAccepts = (config: object) => ajv.validate('values', { config })
+// A template rejects the removed settings, which chart-defaults.spec.ts tests.
+const chartAccepts = (config: object) =>
+  ajv.validate('values', { config }) && findRemovedSettings(config).length === 0
 const runs = { seed: 1, numRuns: 3000 }
 
 function nodeAccepts(config: object): boolean {
@@ -27,6 +30,7 @@ const joined = (...pieces: readonly string[]) =>
 describe("the chart's values schema", () => {
   it("has the node's current schema; if not, run npm run chart:schema", () => {
     assert.deepEqual(schema.definitions, chartDefinitions())
+    assert.deepEqual(JSON.parse(readFileSync(removedSettingsFile, 'utf8')), removedSettings)
   })
 
   it('agrees with the node on typical values and mistakes', () => {

@@ -47,7 +47,10 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       assert.deepEqual(parseRegistries(files['registries.yaml'] ?? '', 'registries.yaml').warnings, [])
       const pod = manifests.find(({ kind }) => kind === 'DaemonSet')?.spec?.template?.spec
       const volumes = pod?.volumes.map((volume) => volume.name).sort()
-      assert.deepEqual(pod?.containers[0]?.volumeMounts.map((mount) => mount.name).sort(), volumes)
+      const mounts = [...(pod?.initContainers ?? []), ...(pod?.containers ?? [])].flatMap(
+        (one) => one.volumeMounts ?? [],
+      )
+      assert.deepEqual([...new Set(mounts.map((mount) => mount.name))].sort(), volumes)
     })
   }
 
@@ -70,23 +73,22 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.equal((await configWith('private=credentials,public.imports=false')).public?.imports, false)
   })
 
-  it('passes the exceptions to private, and omits their key by default', async () => {
+  it('passes the exceptions to private', async () => {
     const config = await configWith(
       'public.imports=true,public.repositories={a.test/b},public.duringOutage=true',
     )
     assert.deepEqual(config.public, { imports: true, repositories: ['a.test/b'], duringOutage: true })
-    assert.doesNotMatch((await render()).stdout, /public:/)
   })
 
   it('with prefetch, lets the pods list pods, and omits its key by default', async () => {
     for (const value of ['prefetch.enabled=true', 'config.prefetch.enabled=true']) {
       assert.deepEqual((await configWith(value)).prefetch, { evictionPercent: 85 })
       assert.match(
-        (await render('--set', value)).stdout,
+        (await render('--set', `${value},public.duringOutage=false`)).stdout,
         /resources: \[pods\], verbs: \[list\].*--list-pods/s,
       )
     }
-    assert.doesNotMatch((await render()).stdout, /prefetch|list-pods/)
+    assert.doesNotMatch((await render('--set', 'public.duringOutage=false')).stdout, /prefetch|list-pods/)
   })
 
   it("lets the pods get a Deployment's scale only if they prefetch Deployments", async () => {
@@ -107,10 +109,8 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
   it('updates two pods at a time unless the values specify a strategy', async () => {
     const limitWith = async (values: string) =>
       /maxUnavailable: (.*)/.exec((await render('--set', values)).stdout)?.[1]
-    assert.equal(await limitWith('private=auto'), '2')
+    assert.equal(await limitWith('resolveTags=false'), '2')
     assert.equal(await limitWith('updateStrategy.rollingUpdate.maxUnavailable=10%'), '10%')
-    // These are the values that --reuse-values keeps from version 0.4.0.
-    assert.equal(await limitWith('updateStrategy.rollingUpdate.maxUnavailable=10%,peersFromApi=null'), '2')
     assert.equal(await limitWith('updateStrategy.type=OnDelete'), undefined)
   })
 
@@ -167,6 +167,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       ['starling'],
     )
     assert.deepEqual(stdout.match(/kind: Job|verbs: .*\]/g), [
+      'verbs: [list]',
       'verbs: [create]',
       'verbs: [list]',
       'kind: Job',
@@ -211,7 +212,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
         ({ kind }) => kind === 'Job',
       )?.metadata.name
     const first = await nameWith('image.tag=a')
-    assert.equal(await nameWith('image.tag=a,private=auto'), first)
+    assert.equal(await nameWith('image.tag=a,resolveTags=false'), first)
     assert.notEqual(await nameWith('image.tag=b'), first)
   })
 
@@ -232,8 +233,8 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": {}}'), ['*'])
     assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"docker.io": {}}'), ['docker.io'])
     assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": null}'), ['*'])
-    // Users had to remove "*" this way while it was a default value.
-    assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": null, "docker.io": null}'), ['docker.io'])
+    const ambiguous = await render('--set-json', 'mirrors={"*": null, "docker.io": null}')
+    assert.match(ambiguous.stderr, /"\*" without a value/)
     assert.deepEqual(await mirrorsWith('--set', 'mirrors=null'), [])
   })
 
@@ -292,6 +293,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     const values = [
       'namespaceOverride=mirrors',
       'extraInitContainers[0].name=wait',
+      'hostCAs=false,public.duringOutage=false',
       'verticalPodAutoscaler.enabled=true',
     ]
     const kind = 'VerticalPodAutoscaler'
@@ -309,13 +311,19 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
 
   it('grants only the API permissions that the enabled features need', async () => {
     assert.doesNotMatch(
-      (await render('--set', 'peersFromApi=false')).stdout,
+      (await render('--set', 'peersFromApi=false,public.duringOutage=false')).stdout,
       /rbac|automountServiceAccountToken: true/,
     )
-    assert.deepEqual((await render()).stdout.match(/ClusterRole|resources: \[.*\]/g), [
+    assert.deepEqual((await render()).stdout.match(/resources: \[.*\]/g), [
+      'resources: [pods], verbs: [list]',
       'resources: [endpointslices], verbs: [list]',
     ])
-    const zones = (await render('--set', 'zoneFromNode=true,peersFromApi=false')).stdout
+    assert.deepEqual(
+      (await render('--set', 'public.duringOutage=false')).stdout.match(/ClusterRole|resources: \[.*\]/g),
+      ['resources: [endpointslices], verbs: [list]'],
+    )
+    const zones = (await render('--set', 'zoneFromNode=true,peersFromApi=false,public.duringOutage=false'))
+      .stdout
     assert.deepEqual(zones.match(/verbs: .*\]|kind: Validating/g), ['verbs: [get]'])
     const taint = (await render('--set', 'startupTaint=example.com/wait,tolerations=null')).stdout
     assert.match(taint, /--startup-taint=example\.com\/wait\n/)

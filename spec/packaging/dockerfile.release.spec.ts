@@ -96,11 +96,6 @@ describe('the Dockerfile', { skip: skipWithout('root', 'buildah', 'npm') }, () =
     assert.match(help.stdout, /agent/)
   })
 
-  it('contains the pause program for both architectures', async () => {
-    const script = 'cd /opt/starling/libexec && test -x pause-x64 && test -x pause-arm64'
-    assert.equal((await inside('sh', '-c', script)).code, 0)
-  })
-
   it('contains only runtime files', async () => {
     const files = (await inside('ls', '/opt/starling', '/opt/starling/lib')).stdout
     assert.doesNotMatch(files, /^spec$|^node_modules$|(?<!\.d)\.ts$/m)

@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict'
-import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { parse, parseAllDocuments } from 'yaml'
-import { recommendedValues, recommendedValuesFile } from '../../scripts/recommended-values.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
 import { installedSettings, installedValues, managedHosts } from '../support/installed.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -56,7 +54,6 @@ it('the suites on faults, outages and access have every setting of a new install
   assert.deepEqual(flatten({ ...installedSettings, ...managedHosts }).sort(), flatten(parse(text)).sort())
 })
 
-it('recommended.yaml renders the objects of a new installation', { skip }, async () => {
-  assert.equal(readFileSync(recommendedValuesFile, 'utf8'), recommendedValues(), 'run npm run docs:settings')
-  assert.equal(await render('--values', recommendedValuesFile), await render('--values', '-'))
+it("a new installation renders the same objects as the chart's defaults", { skip }, async () => {
+  assert.equal(await render('--values', '-'), await render())
 })

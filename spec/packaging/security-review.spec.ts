@@ -26,9 +26,7 @@ const chart = join(projectDir, 'deploy', 'helm', 'starling')
 const page = 'docs/reference/security-review.md'
 
 const program = `program.digest=${'a'.repeat(64)},program.parts=1,program.version=${readPackageFile().version}`
-const recommended = ['--values', join(chart, 'recommended.yaml')]
 const everyOption = [
-  ...recommended,
   '--set=prefetch.enabled=true,zoneFromNode=true,externalIP=true,startupTaint=true,ports.plain=5004',
   '--set=containerd.dockerCerts=true,trust.certificates=kubelet,retainLayers=true,lazyPulls=true,bootEntry=true',
 ]
@@ -77,8 +75,7 @@ describe('the page for a security review', {
 }, () => {
   for (const [title, args, sources] of [
     ["the chart's defaults", [], ['default']],
-    ["the installer's settings", recommended, ['default', 'installer']],
-    ['every option', everyOption, ['default', 'installer', 'you']],
+    ['every option', everyOption, ['default', 'you']],
   ] as const) {
     it(`lists exactly the access that the pods have with ${title}`, async () => {
       const listed = rows.filter(({ enabledBy }) => sources.some((source) => source === enabledBy))
@@ -112,7 +109,7 @@ describe('the page for a security review', {
   })
 
   it('is right that only a pod with a permission has an API token', async () => {
-    for (const args of [everyOption, ['--set=peersFromApi=false']]) {
+    for (const args of [everyOption, ['--set=peersFromApi=false,public.duringOutage=false']]) {
       const objects = await render(args)
       for (const [name, pod] of podsOf(objects))
         assert.equal(pod.automountServiceAccountToken, permissionsOf(pod, objects).length > 0, name)

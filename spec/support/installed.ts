@@ -14,9 +14,7 @@ const { values, effective } = planInstall({
 /** The chart's values for a new release of `kubectl starling install`. */
 export const installedValues = values
 
-/** These values shape the pod or registries.yaml. Any other is taken for a configuration key, so a node rejects one that belongs here. */
-const podValues = ['containerd', 'hostCAs', 'mirrors', 'program']
-const keys = Object.keys(values).filter((key) => !podValues.includes(key))
+const keys = ['private', 'resolveTags', 'public', 'keepUsed']
 
 interface InstalledSettings {
   readonly [key: string]: unknown

@@ -36,13 +36,13 @@ changes(
   async (t) => {
     for (const paused of [false, true]) {
       const revisions = [
-        { version: '0.11.0', values: { shareLatest: true } },
-        { version, values: { paused } },
+        { version: '0.14.0', values: { shareLatest: true } },
+        { version: '99.0.0', values: { paused } },
       ]
       const cluster = installed({ revisions })
       assert.match(await run(t, cluster, 'rollback'), /shareLatest/)
       const { version: restored, values, description } = releaseOf(cluster) ?? {}
-      assert.deepEqual([restored, values?.shareLatest, description], ['0.11.0', true, 'Rollback to 1'])
+      assert.deepEqual([restored, values?.shareLatest, description], ['0.14.0', true, 'Rollback to 1'])
       assert.deepEqual(cluster.names('Pod'), paused ? [] : agents)
     }
   },
@@ -51,11 +51,28 @@ changes(
 describe('kubectl starling rollback', () => {
   it('selects a version with --to, and fails if its pods crash', async (t) => {
     const cluster = installed({
-      revisions: ['0.9.0', '0.10.0', version].map((one) => ({ version: one, values: {} })),
+      revisions: ['0.14.0', '0.15.0', '99.0.0'].map((one) => ({ version: one, values: {} })),
     })
     cluster.crashing.set('starling-a', 'always')
-    await run(t, cluster, 'rollback --to=0.9.0', 1)
-    assert.equal(releaseOf(cluster)?.version, '0.9.0')
+    await run(t, cluster, 'rollback --to=0.14.0', 1)
+    assert.equal(releaseOf(cluster)?.version, '0.14.0')
+  })
+
+  it('refuses a version before 0.14.0, also during a pause', async (t) => {
+    const cluster = installed({ revisions: ['0.13.0', version].map((one) => ({ version: one, values: {} })) })
+    pause(cluster)
+    for (const command of ['rollback', 'rollback --to=0.13.0'])
+      assert.match(await run(t, cluster, command, 1), /0\.13\.0.*0\.14\.0/)
+    assert.equal(cluster.helm.history().length, 2)
+  })
+
+  it("warns if the earlier chart's defaults protect and keep no image", async (t) => {
+    const revisions = [
+      { version: '0.14.0', values: {}, defaults: { private: '', keepUsed: { enabled: false } } },
+      { version: '99.0.0', values: {}, defaults: { private: 'credentials', keepUsed: { enabled: true } } },
+    ]
+    const output = await run(t, installed({ revisions }), 'rollback --dry-run')
+    assert.match(output, /without keepUsed.*without private/s)
   })
 
   it('keeps a pause that a patch or the command has started', async (t) => {

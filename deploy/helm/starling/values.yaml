@@ -1,5 +1,3 @@
-# recommended.yaml has the settings of `kubectl starling install`, which differ from these defaults.
-
 # Starling's container image.
 image:
   # An image from the Dockerfile. It is required unless you use `kubectl starling install`.
@@ -22,28 +20,30 @@ imagePullSecrets: []
 paused: false
 
 # The mirrors section of registries.yaml. Only these registries are shared. If empty, all registries are shared.
+# To add settings for one registry and still share the others, also write "*": {}.
 mirrors: {}
+# Without containerd.manageHosts: containerd's endpoints for each shared registry for which mirrors lists none. It shares no further
+# registry. The presets for GKE and Bottlerocket list common public registries.
+registryEndpoints: {}
 # The configs section of registries.yaml: registry credentials and TLS settings. It is stored in a Secret.
 registryConfigs: {}
 # Trust the CAs of each node's operating system and hosts.toml files. An init container copies them from a read-only mount of the host.
-hostCAs: false
+hostCAs: true
 # Regular expressions for registry/repository:tag. Matching images are neither advertised nor served.
 excludeReferences: []
-# The images whose pulls the upstream registry authorizes using the pod's credentials: credentials (recommended: all that were neither
-# imported nor served anonymously), auto (all that are not public now), or a list such as [registry.example.com, docker.io/mycompany].
-# If unset, no image is private, as with [], and status warns about that.
-private: ""
+# The images whose pulls the upstream registry authorizes using the pod's credentials: credentials (all that were neither imported
+# nor served anonymously), or a list such as [registry.example.com, docker.io/mycompany]. With [], any pod can pull any image.
+private: credentials
 # Exceptions to private, which any pod may pull from peers: imports (imported images; true by default only with credentials),
 # repositories (a list of prefixes) and duringOutage (private images while their registry is down).
 # duringOutage: namespaces serves them only to the namespaces that have run them, and lets Starling list pods.
-public: {repositories: [], duringOutage: false}
-# Whether tags are resolved from peers: current (recommended: after a check at the registry, or if it is unavailable), true (without
-# a check), fresh (only while the registry is unavailable), false, or a map by registry.
-# If unset, it is true, and status warns about that.
-resolveTags: ""
+public: {repositories: [], duringOutage: namespaces}
+# Whether tags are resolved from peers: current (after a check at the registry, or if it is unavailable), true (without a check),
+# false, or a map by registry, in which "*" defaults to current.
+resolveTags: current
 # Keep copies of the images that have run, so that they can start again without their registry. The budget is a share of each node's
-# image disk, or a size. `kubectl starling install` enables it for a new release. Add evictionPercent if the kubelet does not evict at 85 %.
-keepUsed: {enabled: false, period: 35d, copies: 2, budget: 10%, exclude: [], crossZones: false}
+# image disk, or a size. Add evictionPercent if the kubelet does not evict at 85 %.
+keepUsed: {enabled: true, period: 35d, copies: 2, budget: 10%, exclude: [], crossZones: false}
 # Once the first pod of a rolling update has its image, unpack it on the workload's other nodes. The pods may then list pods.
 # Add kinds: [DaemonSet, StatefulSet] to skip Deployments, whose new pods often go to other nodes.
 prefetch: {enabled: false}

@@ -13,8 +13,6 @@ export interface AuthoritySecret {
   readonly data: AuthorityData
   readonly name: string
   readonly namespace?: string
-  /** The Helm release whose revisions may contain keys, because an earlier chart rendered the Secret. */
-  readonly release?: string
 }
 
 export interface RotationStep {
@@ -30,7 +28,7 @@ const hasCas = (data: AuthorityData) => caFiles.some((file) => file in data)
 
 /**
  * Renders the Secret manifest. Base64 protects the values from tools that change line endings. The annotation stops
- * Helm from deleting a Secret that an earlier chart created.
+ * Helm from deleting a Secret that a release's manifests have contained.
  */
 export function renderAuthoritySecret(
   data: AuthorityData,
@@ -63,15 +61,14 @@ export function readAuthoritySecret(text: string): AuthoritySecret {
   let secret: {
     kind?: unknown
     data?: unknown
-    metadata?: { name?: unknown; namespace?: unknown; annotations?: Record<string, unknown> }
+    metadata?: { name?: unknown; namespace?: unknown }
   } | null
   try {
     secret = JSON.parse(text)
   } catch {
     throw problem
   }
-  const { name, namespace, annotations } = secret?.metadata ?? {}
-  const release = annotations?.['meta.helm.sh/release-name']
+  const { name, namespace } = secret?.metadata ?? {}
   if (secret?.kind !== 'Secret' || typeof secret.data !== 'object' || typeof name !== 'string') throw problem
   const data = Object.fromEntries(
     Object.entries(secret.data ?? {}).map(([key, value]) => [
@@ -85,7 +82,6 @@ export function readAuthoritySecret(text: string): AuthoritySecret {
     data,
     name,
     ...(typeof namespace === 'string' ? { namespace } : {}),
-    ...(typeof release === 'string' ? { release } : {}),
   }
 }
 

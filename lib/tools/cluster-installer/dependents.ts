@@ -1,7 +1,5 @@
 // Queries the running pods, for the plans that stop or replace them.
 
-import type { ClusterHealthView } from '../../base/core/activity-view.ts'
-import type { ProblemCode } from '../../base/core/problems.ts'
 import type { PodObject } from './plan/objects.ts'
 import { isPodReady } from './plan/rollout.ts'
 import type { ClusterTools } from './tools.ts'
@@ -10,16 +8,6 @@ import type { ClusterTools } from './tools.ts'
 const queryTimeoutMs = 15_000
 /** The pod of a node that has just failed still counts as ready. */
 const queriedPods = 2
-
-/** The nodes' problems with these codes. Undefined if no pod responds. */
-export async function findProblems(tools: ClusterTools, codes: readonly ProblemCode[]) {
-  const health = await queryPods<ClusterHealthView>(tools, 'status', '--cluster')
-  return health?.nodes.flatMap(({ name: node, problems = [] }) =>
-    problems
-      .filter(({ code }) => codes.some((one) => one === code))
-      .map(({ message }) => ({ node, message })),
-  )
-}
 
 /** The names of the imports. Undefined if no pod can list them. */
 export async function listImports(tools: ClusterTools): Promise<string[] | undefined> {

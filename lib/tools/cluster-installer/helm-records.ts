@@ -7,7 +7,7 @@ import { gunzipSync } from 'node:zlib'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { Revision } from './plan/history.ts'
 import type { SecretObject } from './plan/objects.ts'
-import { resumedValues, supportsPause } from './plan/paused.ts'
+import { resumedValues } from './plan/paused.ts'
 import type { ChartValues } from './plan/values.ts'
 import type { ClusterTools } from './tools.ts'
 
@@ -72,6 +72,6 @@ export async function writeChart(dir: string, chart: StoredChart): Promise<void>
   }
   await writeFile(join(dir, 'Chart.yaml'), JSON.stringify(chart.metadata))
   // `helm upgrade --reuse-values` stores the previous values as the chart's defaults, with any pause and credentials.
-  const defaults = { ...resumedValues(chart.values), ...(supportsPause(chart.values) && { paused: false }) }
+  const defaults = { ...resumedValues(chart.values), paused: false }
   await writeFile(join(dir, 'values.yaml'), JSON.stringify(defaults), { mode: 0o600 })
 }

@@ -6,6 +6,7 @@ import { retainLayersOf } from './plan/layer-values.ts'
 import { manualChanges } from './plan/manual-changes.ts'
 import { shareAllOption } from './plan/mirror-values.ts'
 import type { DaemonSetObject, KubeEvent, PodObject } from './plan/objects.ts'
+import { oldPodProblems } from './plan/old-pods.ts'
 import { isPaused, isPausedByCommand, pausedValues, resumedValues } from './plan/paused.ts'
 import { chartPermissions, installerPermissions } from './plan/permissions.ts'
 import { inspectionRequest, planInstall } from './plan/plan.ts'
@@ -19,6 +20,7 @@ import { type PackedProgram, packOwnProgram, prunePrograms, storeProgram, unused
 import {
   appliedAgent,
   applyRelease,
+  computedValues,
   findAgent,
   findRelease,
   type GivenValues,
@@ -97,6 +99,10 @@ export async function inspectAndPlan(
   const draft = planInstall(facts)
   if (draft.problems.length > 0) throw new InstallProblems(draft.problems)
   const { objects, agent } = await renderRelease(tools, release, draft.values)
+  // A dry run proceeds, because its inspection downloads the new image while the old pods still serve it.
+  const oldPods = oldPodProblems(await tools.listNamed<PodObject>('pods', 'starling'))
+  if (oldPods.length > 0 && options.dryRun === undefined) throw new InstallProblems(oldPods)
+  session.warn(oldPods)
   const running = await findAgent(tools)
   const podsOf = async (planned: DaemonSetObject): Promise<PlannedPods> => {
     const staysPaused = isPausedByCommand(running) && !(isApplied && facts.endsPause)
@@ -161,7 +167,7 @@ export async function readFacts(
   const hasPauseLabel = found !== undefined && isPaused(found.values, written ? undefined : running)
   const release =
     found && (hasPauseLabel || isPaused(found.values))
-      ? { ...found, values: (hasPauseLabel ? pausedValues : resumedValues)(found.values, chart.defaults) }
+      ? { ...found, values: (hasPauseLabel ? pausedValues : resumedValues)(found.values) }
       : found
   const wasPaused = hasPauseLabel || isPausedByCommand(running)
   // A paused node still holds its data, so the plan treats it like one that runs Starling.
@@ -177,6 +183,7 @@ export async function readFacts(
     addsMirrors,
     endsPause,
     release,
+    computed: found && !written ? await computedValues(tools, found) : undefined,
     nodes,
     ownPorts: new Map<string, readonly number[]>([
       ...pausedNodes.map(({ name }) => [name, []] as const),

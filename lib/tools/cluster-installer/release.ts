@@ -9,7 +9,7 @@ import { type HelmRecord, readRecords, writeChart } from './helm-records.ts'
 import type { HelmRelease, InstallFacts } from './plan/facts.ts'
 import { expiredRevisions, wasApplied } from './plan/history.ts'
 import type { DaemonSetObject, KubeObject } from './plan/objects.ts'
-import { isPaused, pausedValues, pauseLabelsOf, resumedValues } from './plan/paused.ts'
+import { hasPauseLabel, isPaused, pausedLabel, pausedValues, resumedValues } from './plan/paused.ts'
 import { cleanupName } from './plan/task-pods.ts'
 import { type ChartValues, withRemovalMarks } from './plan/values.ts'
 import type { ClusterTools } from './tools.ts'
@@ -72,6 +72,10 @@ export async function findRelease(tools: ClusterTools): Promise<HelmRelease | un
   const found = releases.find(({ chart }) => /^starling-\d+\.\d/.test(chart))
   return found && { name: found.name, version: found.app_version, values: await valuesOf(tools, found.name) }
 }
+
+/** The release's values over the defaults of its own chart. */
+export const computedValues = (tools: ClusterTools, { name }: HelmRelease): Promise<ChartValues> =>
+  valuesOf(tools, name, '--all')
 
 /** Starling's DaemonSet in the cluster. */
 export async function findAgent(tools: ClusterTools): Promise<DaemonSetObject | undefined> {
@@ -144,7 +148,7 @@ export async function applyRelease(
   await tools.delete('daemonset', [cleanupName])
   // An interrupted Helm would leave the release locked.
   const notes = await tools.uninterruptible().helm(args, JSON.stringify(values))
-  if (!isPaused(values)) await removePauseLabels(tools.uninterruptible())
+  if (!isPaused(values)) await removePauseLabel(tools.uninterruptible())
   return notes.split('\n\n').filter((paragraph) => paragraph.startsWith('WARNING:'))
 }
 
@@ -157,14 +161,14 @@ export async function applyRecord(
 ): Promise<void> {
   await using dir = await mkdtempDisposable(join(tmpdir(), 'starling-chart-'))
   await writeChart(dir.path, chart)
-  const next = paused ? pausedValues(values, chart.values) : resumedValues(values)
+  const next = paused ? pausedValues(values) : resumedValues(values)
   await applyRelease(tools, release, next, [dir.path, `--description=${description}`])
 }
 
 /** Without server-side apply, Helm keeps a label that a patch has added to the selector. */
-async function removePauseLabels(tools: ClusterTools): Promise<void> {
+async function removePauseLabel(tools: ClusterTools): Promise<void> {
   const agent = await findAgent(tools)
-  if (agent !== undefined) await patchSelector(tools, agent.metadata.name, pauseLabelsOf(agent), false)
+  if (agent !== undefined && hasPauseLabel(agent)) await setPauseLabel(tools, agent.metadata.name, false)
 }
 
 /** Ends a pause that `kubectl starling pause` has started. */
@@ -176,15 +180,9 @@ export async function removePausedNodeName(
   await tools.kubectl(['patch', 'daemonset', metadata.name, `--patch=${JSON.stringify(patch)}`])
 }
 
-/** Adds labels to a DaemonSet's node selector, or removes them. */
-export async function patchSelector(
-  tools: ClusterTools,
-  name: string,
-  labels: readonly string[],
-  isSelected: boolean,
-): Promise<void> {
-  if (labels.length === 0) return
-  const nodeSelector = Object.fromEntries(labels.map((label) => [label, isSelected ? 'true' : null]))
+/** Adds the label of a pause to a DaemonSet's node selector, or removes it. */
+export async function setPauseLabel(tools: ClusterTools, name: string, isSet: boolean): Promise<void> {
+  const nodeSelector = { [pausedLabel]: isSet ? 'true' : null }
   const patch = { spec: { template: { spec: { nodeSelector } } } }
   await tools.kubectl(['patch', 'daemonset', name, `--patch=${JSON.stringify(patch)}`])
 }

@@ -1,7 +1,6 @@
 import { advice } from '../../base/core/advice.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import { isOlder } from '../../base/core/versions.ts'
-import { findProblems } from './dependents.ts'
+import { isOlder, oldestPeerVersion } from '../../base/core/versions.ts'
 import { type HelmRecord, readRecords } from './helm-records.ts'
 import { reportPaused } from './pause.ts'
 import { rollbackMark, rollbackTarget, wasApplied } from './plan/history.ts'
@@ -13,11 +12,6 @@ import { applyRecord, findAgent, findRelease } from './release.ts'
 import type { InstallerSession } from './session.ts'
 import type { ClusterTools } from './tools.ts'
 import { waitForAgents } from './wait-for-agents.ts'
-
-/** Earlier charts render the cluster's keys. */
-const oldestTarget = '0.3.0'
-/** Only this version's files name `oldLinkNames`. Earlier versions delete those, and do not rewrite an edited hosts.toml. */
-const versionWithLinks = '0.12.0'
 
 export interface Rollback {
   readonly from: HelmRecord
@@ -50,8 +44,6 @@ export async function rollBackCluster(session: InstallerSession, options: Rollba
   // A failed `helm rollback` has recorded the earlier settings, although the pods still have the later ones.
   const from = (last.description.startsWith(rollbackMark) && history.findLast(wasApplied)) || last
   options.showPlan({ from, to, staysPaused })
-  if (isOlder(to.version, versionWithLinks) && !isOlder(versionWithLinks, from.version))
-    await warnOfEditedFiles(session)
   if (options.dryRun) return
   await session.confirm('Roll back?')
   await applyRecord(tools, release, to, { paused, description: `${rollbackMark} to ${to.number}` })
@@ -72,16 +64,6 @@ async function readInstallation(tools: ClusterTools) {
   })
 }
 
-async function warnOfEditedFiles(session: InstallerSession): Promise<void> {
-  const code = 'HOSTS_BROKEN'
-  const detail = `an edited hosts.toml fails its pulls after this rollback; first remove the file that ${advice.plugin('status --cluster')} reports`
-  const problems = await findProblems(session.tools, [code])
-  if (problems !== undefined) return session.warn(problems.map(({ node }) => ({ code, node, detail })))
-  session.report(
-    `No pod can check for ${code}. If you have edited a generated hosts.toml, remove it first, because it fails its pulls after this rollback.`,
-  )
-}
-
 async function findTarget(
   tools: ClusterTools,
   history: readonly HelmRecord[],
@@ -95,10 +77,10 @@ async function findTarget(
     const wanted = version === undefined ? 'previous version' : `version ${version}`
     throw refuse(`the release's history has no ${wanted}, only ${known.join(', ') || 'failed revisions'}`)
   }
-  if (isOlder(target.version, oldestTarget))
+  if (isOlder(target.version, oldestPeerVersion))
     throw refuse(
-      `the chart of ${target.version} could replace the cluster's keys`,
-      'see docs/install/older-versions.md#keys-in-helms-history',
+      `cannot roll back to ${target.version}, because the oldest version for a rollback is ${oldestPeerVersion}`,
+      `to stop Starling instead, run ${advice.plugin('pause')}`,
     )
   if (!(await hasProgram(tools, target.values)))
     throw refuse(`the ConfigMaps with the program of ${target.version} are missing`)

@@ -4,12 +4,11 @@ import { listImports } from './dependents.ts'
 import { isFromDirectory } from './manifest-files.ts'
 import type { HelmRelease, InstallFinding } from './plan/facts.ts'
 import type { DaemonSetObject, PodObject } from './plan/objects.ts'
-import { pausedLabel } from './plan/paused.ts'
 import { installerPermissions } from './plan/permissions.ts'
 import { cleanupDaemonSet, cleanupName, hostPathOf, inspectionName, secretOf } from './plan/task-pods.ts'
 import { refuseSecondInstallation, requirePermissions } from './preflight.ts'
 import { prunePrograms } from './program.ts'
-import { appliedAgent, findAgent, findRelease, patchSelector } from './release.ts'
+import { appliedAgent, findAgent, findRelease, setPauseLabel } from './release.ts'
 import { removeLeftovers } from './remove-leftovers.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
 import { startTask } from './start-task.ts'
@@ -96,7 +95,7 @@ async function restoreHosts(session: InstallerSession): Promise<void> {
     earlier.map(({ metadata }) => metadata.name),
     '--wait=false',
   )
-  await patchSelector(tools, cleanupName, [pausedLabel], false)
+  await setPauseLabel(tools, cleanupName, false)
   const { ready, skipped, failed } = await waitForPods(session, cleanupName, 'Nodes restored')
   const nodes = await listNodes(tools)
   const unclean = [...running, ...skipped, ...failed]

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
-import { readFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
-import { writePausePrograms } from '../../../scripts/pause-program.ts'
+import { pausePrograms } from '../../../lib/adapters/kubernetes/pre-pull/pause-program.ts'
 import { eventually } from '../../support/eventually.ts'
 import { endBy, startOwned } from '../../support/processes.ts'
 import { skipWithout } from '../../support/requirements.ts'
@@ -16,8 +16,8 @@ for (const [arch, emulator] of Object.entries({ x64: 'qemu-x86_64', arm64: 'qemu
       skip,
     }, async (test) => {
       await using folder = await tempFolder('pause')
-      await writePausePrograms(folder.path)
       const file = join(folder.path, `pause-${arch}`)
+      await writeFile(file, new Map(pausePrograms()).get(arch) ?? assert.fail(), { mode: 0o755 })
       const child = isNative ? startOwned(file, []) : startOwned(emulator, [file])
       test.after(() => endBy(child, 'SIGKILL'))
       const reaches = (state: 'S' | 'T') =>

@@ -13,6 +13,7 @@ import {
 } from '../../../lib/tools/cluster-installer/plan/paused.ts'
 import { podEffect } from '../../../lib/tools/cluster-installer/plan/pod-effect.ts'
 import { cleanupDaemonSet, inspectionDaemonSet } from '../../../lib/tools/cluster-installer/plan/task-pods.ts'
+import type { ChartValues } from '../../../lib/tools/cluster-installer/plan/values.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const pool = { pool: 'a' }
@@ -37,33 +38,30 @@ function agentWith(selector = {}, image = 'node'): DaemonSetObject {
 }
 const running = agentWith()
 const paused = agentWith({ [pausedLabel]: 'true' })
-const patched = agentWith({ 'starling-off': 'true' })
 const changed = agentWith({}, 'other')
 const selectorOf = (task: DaemonSetObject | undefined) => task?.spec.template.spec.nodeSelector
 
-it('carries a pause between charts with and without the value, and leaves no trace of it', () => {
-  for (const values of [{}, { nodeSelector: pool }]) {
-    const old = pausedValues({ ...values, paused: true }, {})
-    const current = pausedValues(old, { paused: false })
-    assert.deepEqual([isPaused(old), old.paused, current], [true, undefined, { ...values, paused: true }])
-    assert.deepEqual([old, current].map(resumedValues), [values, values])
+it('moves a pause from the node selector to its value, and leaves no trace of it', () => {
+  for (const values of [{}, { nodeSelector: pool }] as ChartValues[]) {
+    const bySelector = { nodeSelector: { ...values.nodeSelector, [pausedLabel]: 'true' } }
+    const byValue = pausedValues(bySelector)
+    assert.deepEqual([isPaused(bySelector), byValue], [true, { ...values, paused: true }])
+    assert.deepEqual([bySelector, byValue].map(resumedValues), [values, values])
   }
 })
 
 it("runs the installer's own pods on the nodes of a paused release", () => {
   const waiting = { ...pool, [pausedLabel]: 'true' }
-  for (const agent of [paused, patched]) {
-    assert.deepEqual(
-      selectorOf(inspectionDaemonSet(agent, { paths: {}, managesHosts: true, ports: [] })),
-      pool,
-    )
-    assert.deepEqual(selectorOf(cleanupDaemonSet(agent)), waiting)
-  }
+  assert.deepEqual(
+    selectorOf(inspectionDaemonSet(paused, { paths: {}, managesHosts: true, ports: [] })),
+    pool,
+  )
+  assert.deepEqual(selectorOf(cleanupDaemonSet(paused)), waiting)
   assert.deepEqual(selectorOf(cleanupDaemonSet(agentWith({ any: 'patch' }), pool)), waiting)
 })
 
 it('warns only about manual changes that the plan would override', () => {
-  const counts = [running, patched, changed, agentWith({ any: 'patch' })].map(
+  const counts = [running, paused, changed, agentWith({ any: 'patch' })].map(
     (agent) => manualChanges(agent, running).length,
   )
   assert.deepEqual(counts, [0, 0, 1, 1])
@@ -78,8 +76,8 @@ it('predicts the effect of a plan on the pods', () => {
     [changed, running, 'restart'],
     [running, onDelete, 'restart on deletion'],
     [running, paused, 'stop'],
-    [patched, paused, 'stay paused'],
-    [patched, running, 'start'],
+    [paused, paused, 'stay paused'],
+    [paused, running, 'start'],
     [undefined, running, 'start'],
   ] as const)
     assert.equal(podEffect(live, running, planned), expected)

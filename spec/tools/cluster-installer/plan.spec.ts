@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-results.ts'
 import type { RegistryFile } from '../../../lib/adapters/hosts-toml/registry-blocks.ts'
+import { removedSettings } from '../../../lib/base/config/removed-settings.ts'
 import { adviseFor } from '../../../lib/base/core/advice.ts'
 import { mirrorBypassed, warning, wrong } from '../../../lib/base/core/check-line.ts'
 import { valuesText } from '../../../lib/tools/cli/installer/text.ts'
@@ -69,8 +70,8 @@ const nodeWith = (nodeInfo: Record<string, string>) =>
 
 describe('the plan of a new installation', () => {
   it("protects private images, trusts the nodes' CAs and avoids the embedded mirror's port", () => {
-    const { values, problems, warnings } = plan([{}, {}])
-    assert.partialDeepStrictEqual(values, {
+    const { values, effective, problems, warnings } = plan([{}, {}])
+    assert.partialDeepStrictEqual(effective, {
       private: 'credentials',
       resolveTags: 'current',
       keepUsed: { enabled: true },
@@ -131,7 +132,7 @@ describe('the plan of a new installation', () => {
 
   it("prefers the operator's values, and inspects their ports", () => {
     const given = {
-      private: 'auto',
+      private: ['a.test'],
       hostCAs: false,
       ports: { p2p: 7000 },
       mirrors: { 'a.test': {} },
@@ -142,12 +143,6 @@ describe('the plan of a new installation', () => {
     for (const [key, value] of Object.entries(given)) assert.deepEqual(values[key], value)
     assert.deepEqual(codes(warnings), ['n0 POLICY_DIFFERS', 'n0 POLICY_DIFFERS'])
     assert.ok(inspectionRequest(facts).ports.includes(7000))
-  })
-
-  it('takes "*" without a value as the wildcard, unless the release uses it to remove the wildcard', () => {
-    const given = { mirrors: { '*': null, 'a.test': null } }
-    assert.deepEqual(plan([{}], { given }).values.mirrors?.['*'], {})
-    assert.equal(plan([{}], { given, release: release('0.6.0', given) }).values.mirrors?.['*'], null)
   })
 
   it("copies none of the nodes' policy, and its command keeps each block that needs the embedded mirror", () => {
@@ -184,7 +179,7 @@ describe('the plan of a new installation', () => {
 })
 
 describe('the plan of an upgrade', () => {
-  const own = { image: { repository: 'localhost/starling', tag: 'old' }, resolveTags: false }
+  const own = { image: { repository: 'localhost/starling', tag: 'old' } }
 
   const copied = {
     mirrors: { 'docker.io': {}, 'a.test': {} },
@@ -192,9 +187,9 @@ describe('the plan of an upgrade', () => {
     config: { 'disable-default-registry-endpoint': true },
   }
   const upgrade = (values: ChartValues, set: ChartValues = {}) =>
-    plan([{}], { release: release('0.7.0', values), given: withRemovalMarks(set, set) })
+    plan([{}], { release: release('0.14.0', values), given: withRemovalMarks(set, set) })
 
-  it('keeps the policy that 0.7.0 has copied', () => {
+  it("keeps the release's policy", () => {
     assert.partialDeepStrictEqual(upgrade(copied).values, copied)
     assert.deepEqual(upgrade(copied, { mirrors: { 'b.test': {} } }).blockedRegistries, [
       'b.test',
@@ -239,29 +234,77 @@ describe('the plan of an upgrade', () => {
     assert.deepEqual(upgrade({}, { mirrors: { 'a.test': null } }).values.mirrors, {})
   })
 
-  it('moves 0.6.0 to the Node.js image, and changes neither its ports nor its access rules', () => {
-    const { effective, warnings, problems } = plan([{ registries: [embedded('docker.io')] }], {
-      release: release('0.6.0', own),
-      ownPorts: new Map([['n0', [5001]]]),
-    })
-    assert.partialDeepStrictEqual(effective, {
-      program,
-      image: { repository: '' },
-      resolveTags: false,
+  it('adopts each default for which the release has no value, and keeps its ports', () => {
+    const safe = {
+      private: 'credentials',
+      resolveTags: 'current',
+      hostCAs: true,
+      keepUsed: { enabled: true },
+      public: { duringOutage: 'namespaces' },
+    }
+    for (const values of [{}, { private: '', resolveTags: '' }])
+      assert.partialDeepStrictEqual(upgrade(values).effective, { ...safe, ports: { p2p: 5001 } })
+    const chosen = {
+      private: [],
+      resolveTags: true,
+      hostCAs: false,
       keepUsed: { enabled: false },
-      ports: { p2p: 5001 },
-    })
+      public: { duringOutage: false },
+    }
+    const { values } = upgrade(chosen)
+    for (const [key, value] of Object.entries(chosen)) assert.deepEqual(values[key], value)
+  })
+
+  it("gives the plain listener its platform's endpoints, and no permission to list pods", () => {
+    const nodes = [nodeWith({ kubeletVersion: 'v1.34.1-gke.1829001' })]
+    const listener = { containerd: { manageHosts: false }, ports: { plain: 5004 } }
+    const { values } = plan([], { nodes, release: release('0.14.0', listener) })
     assert.deepEqual(
-      [effective.private, effective.mirrors, problems, codes(warnings)],
-      ['', {}, [], ['IMAGE_REPLACED']],
+      [values.public, values.registryEndpoints],
+      [{ duringOutage: false }, chart.presets.gke?.registryEndpoints],
     )
+    const managed = plan([], { nodes, given: { containerd: { manageHosts: true } } }).values
+    assert.deepEqual([managed.public, managed.registryEndpoints], [undefined, undefined])
+  })
+
+  it('deletes "*" without a value beside other registries, so that it shares no more than before', () => {
+    const values = { mirrors: { '*': null, 'a.test': null } }
+    for (const given of [{}, values])
+      assert.deepEqual(plan([{}], { release: release('0.14.0', values), given }).values.mirrors, {
+        'a.test': null,
+      })
+    assert.deepEqual(upgrade(values, { mirrors: { '*': {} } }).values.mirrors, { '*': {}, 'a.test': null })
+    assert.deepEqual(upgrade({ mirrors: { '*': null } }).values.mirrors, { '*': null })
+  })
+
+  it('refuses each removed setting, until --set deletes it', () => {
+    for (const { key, value, replacement } of removedSettings) {
+      const path = key.split('.')
+      const paths = [path, ...(key === 'resolveTags' ? [[key, 'docker.io']] : [])]
+      for (const at of paths.flatMap((one) => [
+        ['config', ...one],
+        ...(key in chart.defaults ? [one] : []),
+      ])) {
+        const valuesWith = (leaf: unknown) =>
+          at.reduceRight((inner, name) => ({ [name]: inner }), leaf) as ChartValues
+        const option = `${at.map((name) => name.replace('.', '\\.')).join('.')}=null`
+        const before = valuesWith(value ?? 'any')
+        assert.throws(() => upgrade(before), errorWith({ code: 'USAGE', values: [replacement, option] }))
+        assert.doesNotMatch(
+          JSON.stringify(upgrade(before, valuesWith(null)).values),
+          new RegExp(`"${at.at(-1)}":`),
+        )
+      }
+    }
   })
 
   it('keeps an image that the operator has chosen', () => {
-    const { values } = plan([{}], { release: release('0.7.0', own) })
+    const { values } = plan([{}], { release: release('0.14.0', own) })
     assert.deepEqual([values.image, values.program], [own.image, undefined])
-    const retagged = plan([{}], { release: release('0.6.0', own), given: { image: { tag: 'new' } } })
+    const retagged = plan([{}], { release: release('0.14.0', own), given: { image: { tag: 'new' } } })
     assert.deepEqual(retagged.values.image, { ...own.image, tag: 'new' })
+    const replaced = upgrade({ ...own, ports: { p2p: 5011 } }, { image: { repository: '' } })
+    assert.deepEqual([replaced.values.program, codes(replaced.warnings)], [program, ['IMAGE_REPLACED']])
   })
 })
 

@@ -242,7 +242,10 @@ describe('a platform that configures containerd itself', () => {
       const plan = planInstall(facts)
       const text = planText(plan, facts, { image: 'node', effect: 'start', warnings: [] }, 'ns')
       assert.equal(/^in an outage: +private images fail/m.test(text), !isPromised)
-      assert.equal('public' in plan.values, isPromised || 'release' in more)
+      assert.equal(
+        Object(plan.effective.public).duringOutage === 'namespaces',
+        isPromised || 'release' in more,
+      )
     }
   })
 
@@ -258,12 +261,16 @@ describe('a platform that configures containerd itself', () => {
   })
 
   it('is asked for the endpoints that the values lack', () => {
-    const mirrors = { 'docker.io': {}, 'ghcr.io': { endpoint: ['https://ghcr.io'] } }
+    const mirrors = { 'docker.io': {}, 'a.test': {}, 'b.test': { endpoint: ['https://b.test'] } }
     assert.deepEqual(
       steps('gke', { mirrors })
         .join('\n')
         .match(/--set .*/g),
-      ["--set 'mirrors.docker\\.io.endpoint={https://mirror.gcr.io,https://registry-1.docker.io}'"],
+      ["--set 'mirrors.a\\.test.endpoint={https://a.test}'"],
+    )
+    assert.match(
+      steps('gke', { registryEndpoints: null }).join(),
+      /endpoint=\{https:\/\/mirror\.gcr\.io,https:\/\/registry-1/,
     )
   })
 })

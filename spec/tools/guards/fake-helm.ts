@@ -2,7 +2,6 @@ import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
-import { version } from '../../../lib/base/system/version.ts'
 import type { KubeObject } from '../../../lib/tools/cluster-installer/plan/objects.ts'
 import { pausedLabel } from '../../../lib/tools/cluster-installer/plan/paused.ts'
 import { type ChartValues, mergeValues } from '../../../lib/tools/cluster-installer/plan/values.ts'
@@ -12,6 +11,8 @@ import { agentWith, objectOf } from './fake-objects.ts'
 export interface FakeRevision {
   readonly version: string
   readonly values: ChartValues
+  /** The chart's values.yaml. */
+  readonly defaults?: ChartValues
   /** Default: deployed. */
   readonly status?: string
   readonly description?: string | undefined
@@ -22,8 +23,8 @@ const optionOf = (args: readonly string[], name: string) =>
   args.find((arg) => arg.startsWith(`--${name}=`))?.slice(name.length + 3)
 
 /** The chart's DaemonSet. Only the values that select its nodes have an effect. */
-export const render = ({ paused, nodeSelector }: ChartValues) =>
-  agentWith({ ...nodeSelector, ...(paused === true && { [pausedLabel]: 'true' }) })
+export const render = ({ paused, nodeSelector }: ChartValues, version?: string) =>
+  agentWith({ ...nodeSelector, ...(paused === true && { [pausedLabel]: 'true' }) }, version)
 
 /** The values of `--set a.b=JSON`, over those of `--values FILE.json`. */
 function parseSet(args: readonly string[]): ChartValues {
@@ -57,8 +58,7 @@ export class FakeHelm {
   record(added: FakeRevision): void {
     const { version: appVersion, values: config, status = 'deployed', description } = added
     const revision = this.#revisions.size + 1
-    // The charts up to 0.11.0 lack the value `paused`.
-    const chart = { metadata: { appVersion }, values: appVersion === version ? { paused: false } : {} }
+    const chart = { metadata: { appVersion }, values: added.defaults ?? {} }
     const record = JSON.stringify({ version: revision, info: { status, description }, config, chart })
     const name = `sh.helm.release.v1.starling.v${revision}`
     this.#revisions.set(name, { ...added, revision })
@@ -72,8 +72,8 @@ export class FakeHelm {
     const [verb, subject] = args
     const history = this.history()
     const wanted = optionOf(args, 'revision')
-    const values =
-      history.findLast(({ revision }) => wanted === undefined || wanted === String(revision))?.values ?? {}
+    const found = history.findLast(({ revision }) => wanted === undefined || wanted === String(revision))
+    const values = mergeValues((args.includes('--all') && found?.defaults) || {}, found?.values ?? {})
     switch (verb) {
       case 'install':
         return JSON.stringify({ config: parseSet(args) })
@@ -120,9 +120,10 @@ export class FakeHelm {
   #apply(agent: ReturnType<typeof render> | undefined): void {
     const isAgent = ({ kind, metadata }: KubeObject) => kind === 'DaemonSet' && metadata.name === 'starling'
     const live = this.#cluster.objects.find(isAgent) as typeof agent
-    const patched = live?.spec.template.spec.nodeSelector['starling-off']
-    if (agent !== undefined && patched !== undefined)
-      agent.spec.template.spec.nodeSelector['starling-off'] = patched
+    const selector = live?.spec.template.spec.nodeSelector
+    const wasRendered = this.history().at(-2)?.values.paused === true
+    if (agent !== undefined && selector?.[pausedLabel] !== undefined && !wasRendered)
+      agent.spec.template.spec.nodeSelector[pausedLabel] = selector[pausedLabel]
     const { nodeName } = Object(live?.spec.template.spec)
     if (agent !== undefined && nodeName) Object.assign(agent.spec.template.spec, { nodeName })
     this.#cluster.objects = [

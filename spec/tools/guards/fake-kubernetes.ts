@@ -23,7 +23,7 @@ export interface Setup {
   readonly nodes?: readonly string[]
   /** The tool that manages a running Starling. */
   readonly installedBy?: 'helm' | 'another tool'
-  /** The history of a Helm release. By default, it has been upgraded from 0.10.0. */
+  /** The history of a Helm release. By default, it has been upgraded from an earlier build. */
   readonly revisions?: readonly FakeRevision[]
   /** The account may not list other namespaces. */
   readonly isNamespaced?: boolean
@@ -96,14 +96,15 @@ export class FakeKubernetes {
     ]
     const {
       revisions = [
-        { version: '0.10.0', values: {} },
+        { version, values: { image: { repository: 'starling', tag: 'earlier' } } },
         { version, values: paused ? { paused } : {} },
       ],
     } = setup
+    const applied = revisions.findLast(({ status }) => status === undefined)
     if (installedBy !== undefined)
       this.objects.push(
         objectOf('Namespace', 'starling'),
-        render(revisions.findLast(({ status }) => status === undefined)?.values ?? {}),
+        render(applied?.values ?? {}, applied?.version),
         objectOf('ConfigMap', 'starling-program-other-0', 'starling-program'),
       )
     if (installedBy === 'helm') for (const revision of revisions) this.helm.record(revision)

@@ -14,7 +14,7 @@ export const hostPaths = {
 }
 
 /** Starling's DaemonSet. */
-export function agentWith(nodeSelector: Record<string, unknown> = {}) {
+export function agentWith(nodeSelector: Record<string, unknown> = {}, version?: string) {
   const { metadata, ...object } = objectOf('DaemonSet', 'starling')
   const spec = {
     nodeSelector,
@@ -23,5 +23,10 @@ export function agentWith(nodeSelector: Record<string, unknown> = {}) {
     volumes: [{ name: 'certs', hostPath: { path: hostPaths.certsDir } }],
   }
   const annotations = { 'starling/withdraws': 'true', 'starling/config-revision': 'latest' }
-  return { ...object, metadata: { ...metadata, annotations }, spec: { template: { metadata: {}, spec } } }
+  const labels = { ...metadata.labels, ...(version && { 'app.kubernetes.io/version': version }) }
+  return {
+    ...object,
+    metadata: { ...metadata, labels, annotations },
+    spec: { template: { metadata: {}, spec } },
+  }
 }

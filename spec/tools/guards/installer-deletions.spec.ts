@@ -56,25 +56,6 @@ it('without a Helm release, uninstall deletes only a DaemonSet that comes from a
   }
 })
 
-it('a rollback warns before an earlier version deletes the TLS files of an edited hosts.toml', async (t) => {
-  for (const problem of ['HOSTS_BROKEN', 'NO_PEERS', null] as const) {
-    const { code, output } = await onCluster('rollback', {
-      installedBy: 'helm',
-      revisions: ['0.10.0', '0.12.0'].map((version) => ({ version, values: {} })),
-      problems: problem && [problem],
-    })(t, '--dry-run')
-    assert.deepEqual([code, output.includes('HOSTS_BROKEN')], [0, problem !== 'NO_PEERS'], output)
-  }
-})
-
-it('a rollback from a version whose hosts.toml files need no TLS files gives no such warning', async (t) => {
-  const { code, output } = await onCluster('rollback', { installedBy: 'helm', problems: ['HOSTS_BROKEN'] })(
-    t,
-    '--dry-run',
-  )
-  assert.deepEqual([code, output.includes('HOSTS_BROKEN')], [0, false], output)
-})
-
 describe('the remaining objects of a directory', () => {
   const labels = { [nameLabel]: 'starling' }
   const metadata = {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import type { TestContext } from 'node:test'
 import { StarlingError } from '../../../lib/base/core/errors.ts'
-import { pausedNodeName } from '../../../lib/tools/cluster-installer/plan/paused.ts'
+import { pausedLabel, pausedNodeName } from '../../../lib/tools/cluster-installer/plan/paused.ts'
 import { FakeKubernetes, type Setup } from '../../tools/guards/fake-kubernetes.ts'
 
 export const nodes = ['a', 'b']
@@ -45,7 +45,7 @@ export const patchPods = (cluster: FakeKubernetes, spec: object) =>
   ])
 
 export const patchOff = (cluster: FakeKubernetes) =>
-  patchPods(cluster, { nodeSelector: { 'starling-off': 'true' } })
+  patchPods(cluster, { nodeSelector: { [pausedLabel]: 'true' } })
 
 /** Makes the change of `kubectl starling pause`. */
 export const pause = (cluster: FakeKubernetes) => patchPods(cluster, { nodeName: pausedNodeName })

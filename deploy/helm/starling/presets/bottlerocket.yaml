@@ -1,6 +1,17 @@
 # Bottlerocket configures mirrors only through its own settings.
 # Add the listener http://127.0.0.1:5004 there exactly as in docs/install/kubernetes.md#bottlerocket. It serves no private images.
-# With private: credentials, auto or resolveTags: fresh, also list each registry's endpoints. See docs/reference/registries.md#starlings-own-requests.
 containerd:
   manageHosts: false
 ports: {plain: 5004}
+# The listener cannot serve private images in an outage either, so Starling needs no permission to list pods.
+public: {duringOutage: false}
+# Starling cannot read containerd's hosts here, and shares a registry's images only if it knows them.
+# See docs/reference/registries.md#starlings-own-requests.
+registryEndpoints:
+  docker.io: [https://registry-1.docker.io]
+  gcr.io: [https://gcr.io]
+  ghcr.io: [https://ghcr.io]
+  mcr.microsoft.com: [https://mcr.microsoft.com]
+  public.ecr.aws: [https://public.ecr.aws]
+  quay.io: [https://quay.io]
+  registry.k8s.io: [https://registry.k8s.io]

@@ -4,14 +4,8 @@
 {{- if and (hasKey $config "disable-default-endpoint") (hasKey $config "disable-default-registry-endpoint") }}
 {{- fail "config: disable-default-endpoint is an alias of disable-default-registry-endpoint; remove one of them" }}
 {{- end }}
-{{- if and $config.registry.stallTimeout ($config.transfer | default dict).stallTimeout }}
-{{- fail "config: transfer.stallTimeout is an alias of registry.stallTimeout; remove one of them" }}
-{{- end }}
 {{- if and (or $config.trust.authority $config.trust.kubelet) (gt (len $config.trust) 1) }}
 {{- fail (printf "config.trust: the keys %s exclude one another; use the chart's trust values" (keys $config.trust | sortAlpha | join ", ")) }}
-{{- end }}
-{{- if and $config.trust.kubelet (has ($config.transfer | default dict).mode (list "redirect" "auto")) }}
-{{- fail "config.transfer.mode must be proxy with trust.certificates=kubelet; remove it" }}
 {{- end }}
 {{- if and $config.trust.kubelet (contains "-eks-" .Capabilities.KubeVersion.Version) (not (.Values.trust.kubelet | default dict).clientCert) }}
 {{- fail "trust.certificates=kubelet does not work on EKS, whose kubelets authenticate with tokens and have no client certificate; set it to self-issued" }}

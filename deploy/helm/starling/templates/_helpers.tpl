@@ -53,15 +53,6 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- toYaml $mounts }}
 {{- end }}
 
-{{- /* Not empty if this upgrade replaces an earlier chart, which stored the keys in every revision and did not annotate the DaemonSet. */}}
-{{- define "starling.replacesEarlierChart" -}}
-{{- if .Release.IsUpgrade }}
-{{- with lookup "apps/v1" "DaemonSet" (include "starling.namespace" .) (include "starling.name" .) }}
-{{- if not (dig "metadata" "annotations" "starling/keys-outside-release" "" .) }}true{{ end }}
-{{- end }}
-{{- end }}
-{{- end }}
-
 {{- /* The key of the startup taint, or nothing if the feature is disabled. */}}
 {{- define "starling.startupTaint" -}}
 {{- with .Values.startupTaint }}{{ kindIs "string" . | ternary . "startup-taint.cluster-autoscaler.kubernetes.io/starling" }}{{ end }}
@@ -70,11 +61,6 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- /* Not empty if the pods read the zone from their Node. A startup taint implies new nodes, whose label may come late. */}}
 {{- define "starling.zoneFromNode" -}}
 {{- if or .Values.zoneFromNode (and .Values.startupTaint .Values.zoneLabel) }}true{{ end }}
-{{- end }}
-
-{{- /* Not empty unless disabled. `helm upgrade --reuse-values` from an earlier chart leaves the value unset. */}}
-{{- define "starling.peersFromApi" -}}
-{{- if ne (toString .Values.peersFromApi) "false" }}true{{ end }}
 {{- end }}
 
 {{- define "starling.listsPods" -}}
@@ -91,8 +77,6 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- define "starling.updateStrategy" -}}
 {{- $strategy := deepCopy (.Values.updateStrategy | default dict) }}
 {{- $rolling := $strategy.rollingUpdate | default dict }}
-{{- /* `--reuse-values` from a chart without peersFromApi carries over that chart's default. */}}
-{{- if and (kindIs "invalid" .Values.peersFromApi) (eq (toString $rolling.maxUnavailable) "10%") }}{{ $_ := unset $rolling "maxUnavailable" }}{{ end }}
 {{- if and (ne (toString $strategy.type) "OnDelete") (not (hasKey $rolling "maxUnavailable")) }}
 {{- $nodes := int (include "starling.runningStatus" . | fromYaml).desiredNumberScheduled }}
 {{- $_ := set $strategy "rollingUpdate" (set $rolling "maxUnavailable" (gt $nodes 20 | ternary "10%" 2)) }}
@@ -106,7 +90,10 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- toYaml $tolerations }}
 {{- end }}
 
-{{- /* The config.yaml of every node. Keys in .Values.config take precedence. */}}
+{{- /*
+The config.yaml of every node. Keys in .Values.config take precedence. It leaves no key of the access and tag rules to the program's
+default, because the nodes of two versions read it during a rollout, and must agree.
+*/}}
 {{- define "starling.config" -}}
 {{- $containerd := .Values.containerd }}
 {{- $own := dict
@@ -123,7 +110,10 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
   "trust" (dict "authority" "/etc/starling-authority")
   "health" (dict "listen" (printf "*:%v" .Values.ports.health) "metrics" true)
   "excludeReferences" .Values.excludeReferences
-  "resolveTags" (eq (toString .Values.resolveTags) "" | ternary true .Values.resolveTags)
+  "private" (include "starling.isUnset" .Values.private | empty | ternary .Values.private "credentials")
+  "resolveTags" (include "starling.isUnset" .Values.resolveTags | empty | ternary .Values.resolveTags "current")
+  "public" (.Values.public | default dict)
+  "keepUsed" (.Values.keepUsed | default (dict "enabled" false))
 }}
 {{- if include "starling.usesKubelet" . }}
 {{- $files := set (include "starling.kubeletFiles" . | fromYaml) "psk" "/etc/starling-authority/psk" }}
@@ -132,17 +122,6 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- if not (.Values.trust.kubelet | default dict).loopback }}
 {{- $_ := set $own.registry "listen" (printf "[${NODE_IP}]:%v" .Values.ports.registry) }}
 {{- end }}
-{{- end }}
-{{- with .Values.private }}
-{{- $_ := set $own "private" . }}
-{{- end }}
-{{- /* Earlier images reject this key, so it appears only if it is used. */}}
-{{- $isCredentials := has "credentials" (list .Values.private (.Values.config | default dict).private) }}
-{{- if and .Values.public (or $isCredentials (.Values.public | values | compact)) }}
-{{- $_ := set $own "public" (deepCopy .Values.public) }}
-{{- end }}
-{{- if or (.Values.keepUsed | default dict).enabled (.Values.keepUsed | default dict).evictionPercent }}
-{{- $_ := set $own "keepUsed" (deepCopy .Values.keepUsed) }}
 {{- end }}
 {{- if (.Values.prefetch | default dict).enabled }}
 {{- $_ := set $own "prefetch" (deepCopy .Values.prefetch) }}
@@ -163,22 +142,25 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- if .Values.lazyPulls }}
 {{- $_ := set $own "transfer" (dict "lazyPulls" true) }}
 {{- end }}
-{{- toYaml (mergeOverwrite $own (deepCopy .Values.config)) }}
+{{- $config := mergeOverwrite (deepCopy $own) (deepCopy .Values.config) }}
+{{- /* Helm leaves the null of `--set config.SECTION.KEY=null` in place unless the release has that key. */}}
+{{- range $section := $config }}
+{{- if kindIs "map" $section }}{{ range $key, $value := $section }}{{ if kindIs "invalid" $value }}{{ $_ := unset $section $key }}{{ end }}{{ end }}{{ end }}
+{{- end }}
+{{- if and (kindIs "map" $config.resolveTags) (not (hasKey $config.resolveTags "*")) }}
+{{- $_ := set $config.resolveTags "*" "current" }}
+{{- end }}
+{{- toYaml $config }}
 {{- end }}
 
-{{- /*
-Not empty if mirrors has "*" without a value beside other registries. Older values files remove the former default that way, so
-it must not start to share every registry.
-*/}}
-{{- define "starling.dropsWildcard" -}}
-{{- $mirrors := .Values.mirrors | default dict }}
-{{- if and (kindIs "invalid" (get $mirrors "*")) (gt (len $mirrors) 1) }}true{{ end }}
+{{- /* Not empty for null and "", which `helm upgrade --reuse-values` can carry over. The values false and [] are choices. */}}
+{{- define "starling.isUnset" -}}
+{{- if has (toJson .) (list "null" `""`) }}true{{ end }}
 {{- end }}
 
 {{- /* Helm merges maps, so a default of "*" in values.yaml would remain beside the user's registries. */}}
 {{- define "starling.registries" -}}
 {{- $mirrors := .Values.mirrors | default dict }}
-{{- if include "starling.dropsWildcard" . }}{{ $mirrors = omit $mirrors "*" }}{{ end }}
 {{- if and (kindIs "map" .Values.mirrors) (not .Values.mirrors) }}{{ $mirrors = dict "*" dict }}{{ end }}
 {{- $sections := dict "mirrors" $mirrors "configs" .Values.registryConfigs | deepCopy }}
 {{- /* Helm reads the {} of --set 'mirrors.NAME={}' as a list. */}}
@@ -187,7 +169,27 @@ it must not start to share every registry.
 {{- if and (kindIs "slice" $entry) (not (compact $entry)) }}{{ $_ := set $section $name dict }}{{ end }}
 {{- end }}
 {{- end }}
+{{- range $name, $endpoints := include "starling.registryEndpoints" . | fromYaml }}
+{{- $key := hasKey $sections.mirrors $name | ternary $name "*" }}
+{{- $entry := get $sections.mirrors $key | default dict }}
+{{- if and (hasKey $sections.mirrors $key) (not $entry.endpoint) }}
+{{- $_ := set $sections.mirrors $name (set (deepCopy $entry) "endpoint" $endpoints) }}
+{{- end }}
+{{- end }}
 {{- toYaml $sections }}
+{{- end }}
+
+{{- /* The entries of registryEndpoints that apply. A listed endpoint would end a registry's block, or be written into hosts.toml. */}}
+{{- define "starling.registryEndpoints" -}}
+{{- $config := include "starling.config" . | fromYaml }}
+{{- $blocked := $config.blockedRegistries | default list }}
+{{- if not (or $config.manageHosts (has "*" $blocked) (get $config "disable-default-registry-endpoint") (get $config "disable-default-endpoint")) }}
+{{- range $name, $endpoints := .Values.registryEndpoints }}
+{{- if and $endpoints (not (has $name $blocked)) }}
+{{ quote $name }}: {{ toJson $endpoints }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- /* A checksum of the keys that a node reads only at startup, so that changing one restarts the pods. */}}

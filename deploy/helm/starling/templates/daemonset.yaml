@@ -45,10 +45,11 @@ metadata:
   namespace: {{ include "starling.namespace" . }}
   labels: {{- include "starling.labels" . | nindent 4 }}
   annotations:
+    {{- /* In a rollback, the chart of 0.14.0 takes a DaemonSet without this annotation for one whose release contains the keys. */}}
     starling/keys-outside-release: "true"
     # "kubectl starling uninstall" releases the pins of the pod's images through this socket.
     starling/pin-socket: {{ quote $containerd.socket }}
-    # "kubectl starling pause" can remove the mirror entries that a crashed pod of this version has left.
+    # "kubectl starling pause" can remove the mirror entries that a crashed pod has left.
     starling/withdraws: {{ quote $containerd.manageHosts }}
     starling/config-revision: {{ include "starling.configRevision" . | quote }}
 spec:
@@ -66,7 +67,7 @@ spec:
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ include "starling.name" . }}
-      automountServiceAccountToken: {{ if or $startupTaint .Values.zoneFromNode .Values.externalIP (include "starling.peersFromApi" .) (include "starling.listsPods" .) }}true{{ else }}false{{ end }}
+      automountServiceAccountToken: {{ if or $startupTaint .Values.zoneFromNode .Values.externalIP .Values.peersFromApi (include "starling.listsPods" .) }}true{{ else }}false{{ end }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       # As for containerd, a registry's name must be tried before the search domains, which may have wildcard records.
@@ -146,7 +147,7 @@ spec:
             - {name: STARLING_IMPORTS_DIR, value: /etc/starling-imports}
             # With --external-ip, the agent replaces this value if its Node has an ExternalIP.
             - {name: NODE_EXTERNAL_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
-            {{- if include "starling.peersFromApi" . }}
+            {{- if .Values.peersFromApi }}
             - {name: STARLING_PEER_SERVICE, value: $(STARLING_POD_NAMESPACE)/{{ include "starling.name" . }}-nodes}
             {{- end }}
             {{- with .Values.zoneLabel }}

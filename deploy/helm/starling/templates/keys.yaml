@@ -4,13 +4,6 @@ keys inside the cluster instead. It is not a hook, because it may need a namespa
 because Helm would wait for its pods on dead nodes.
 */}}
 {{- $namespace := include "starling.namespace" . }}
-{{- if include "starling.replacesEarlierChart" . }}
-{{- with lookup "v1" "Secret" $namespace "starling-authority" }}
-{{- if ne (dig "metadata" "annotations" "helm.sh/resource-policy" "" .) "keep" }}
-{{- fail (printf "this upgrade could delete the cluster's keys; first run: kubectl annotate secret -n %s starling-authority helm.sh/resource-policy=keep" $namespace) }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- $secret := include "starling.authority" . }}
 {{- if and (not .Values.trust.existingSecret) (not (lookup "v1" "Secret" $namespace $secret)) }}
 {{- $name := printf "%s-keys" (include "starling.name" .) }}

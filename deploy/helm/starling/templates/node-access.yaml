@@ -86,4 +86,4 @@ spec:
   policyName: {{ $name }}
   validationActions: [Deny]
 {{- end }}
-{{- end }}
+{{- end -}}

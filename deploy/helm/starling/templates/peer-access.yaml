@@ -1,4 +1,4 @@
-{{- if include "starling.peersFromApi" . }}
+{{- if .Values.peersFromApi }}
 {{- $namespace := include "starling.namespace" . }}
 {{- $name := include "starling.name" . }}
 # The EndpointSlices name the expected nodes, and the peers' addresses while cluster DNS fails.

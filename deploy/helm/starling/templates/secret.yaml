@@ -1,4 +1,6 @@
+{{- include "starling.checkValues" . }}
 {{- include "starling.checkConfig" . }}
+{{- include "starling.checkUpgrade" . }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -9,9 +11,6 @@ type: Opaque
 stringData:
   config.yaml: |
     # revision: {{ include "starling.configRevision" . }}
-    {{- with include "starling.unchosen" . }}
-    # unchosen: {{ . }}
-    {{- end }}
     {{- include "starling.config" . | nindent 4 }}
   registries.yaml: |
     {{- include "starling.registries" . | nindent 4 }}

@@ -92,8 +92,4 @@ async function rotate({ namespace }: Options, context: CliContext): Promise<void
       ? 'The rotation is complete once all nodes have the updated Secret.'
       : 'Wait until all nodes have the updated Secret (up to two minutes), check that starling peers shows all nodes alive, then repeat this command.',
   )
-  if (before.release === undefined) return
-  context.note(
-    `An earlier chart stored keys in Helm's history, from which helm rollback could restore them. If you have not done so, upgrade the chart and run: kubectl delete secret -n ${before.namespace} -l 'owner=helm,name=${before.release},status!=deployed'`,
-  )
 }

@@ -1,16 +1,23 @@
 // The plan of a rollback.
 
-import { isObject } from '../../../base/core/is-object.ts'
 import { isOlder } from '../../../base/core/versions.ts'
+import type { HelmRecord } from '../../cluster-installer/helm-records.ts'
+import { keepsUsedImages } from '../../cluster-installer/plan/keep-values.ts'
 import { resumedValues } from '../../cluster-installer/plan/paused.ts'
-import { type ChartValues, mergeValues } from '../../cluster-installer/plan/values.ts'
+import { mergeValues } from '../../cluster-installer/plan/values.ts'
 import type { Rollback } from '../../cluster-installer/rollback.ts'
 import { formatFacts } from '../output.ts'
 import { podEffectText, settingLines, when } from './text.ts'
 
-const keepsUsed = ({ keepUsed, config }: ChartValues) =>
-  mergeValues(...[keepUsed, config?.keepUsed].filter(isObject)).enabled === true
-const privateOf = (values: ChartValues) => String(values.config?.private ?? values.private ?? '')
+const computed = ({ chart, values }: HelmRecord) => mergeValues(chart.values, values)
+const keepsUsed = (record: HelmRecord) => keepsUsedImages(computed(record))
+
+function protectsImages(record: HelmRecord): boolean {
+  const values = computed(record)
+  const setting = values.config?.private ?? values.private ?? ''
+  // The chart of 0.14.0 protects no image if the value is unset.
+  return setting === '' ? isOlder('0.14.0', record.version) : String(setting) !== ''
+}
 
 export function rollbackText({ from, to, staysPaused }: Rollback, namespace: string): string {
   const lost = settingLines(resumedValues(from.values), resumedValues(to.values))
@@ -26,18 +33,11 @@ export function rollbackText({ from, to, staysPaused }: Rollback, namespace: str
     [
       'warning',
       [
-        ...when(keepsUsed(from.values) && !keepsUsed(to.values), 'without keepUsed, its copies are deleted'),
-        ...when(
-          privateOf(from.values) && !privateOf(to.values),
-          'without private, any pod can pull any image',
-        ),
+        ...when(keepsUsed(from) && !keepsUsed(to), 'without keepUsed, its copies are deleted'),
+        ...when(protectsImages(from) && !protectsImages(to), 'without private, any pod can pull any image'),
         ...when(
           from.values.startupTaint && !to.values.startupTaint,
           'remove the startup taint from your node pools, or new nodes stay tainted',
-        ),
-        ...when(
-          isOlder(to.version, '0.10.0'),
-          'first follow docs/install/older-versions.md#roll-back-to-an-older-version',
         ),
       ],
     ],

@@ -39,6 +39,7 @@ export function planText(
   return formatFacts([
     ['plan', `${actionText(facts)} in the namespace ${namespace}`],
     ['changes', release === undefined ? [] : changeLines(release, plan.values, image)],
+    ['new defaults', newDefaultLines(facts, plan)],
     ['pods', when(release !== undefined || effect !== 'start', podEffectText(effect))],
     ['nodes', nodesText(plan, facts)],
     ['cannot use it', when(unusable.length, `${someOf(unusable)}; nothing below applies there`)],
@@ -51,7 +52,7 @@ export function planText(
     [
       'private',
       String(effective.config?.private ?? effective.private ?? '') ||
-        'not set, so any pod can pull any image',
+        'no image, so any pod can pull any image',
     ],
     ['tags', tagsText(effective)],
     ['layers', layersText(effective, inspections)],
@@ -91,6 +92,17 @@ export const settingLines = (from: ChartValues, to: ChartValues): string[] =>
   valueChanges(from, to).map(
     ({ key, before = 'not set', after = 'not set' }) => `${key}: ${before} → ${after}`,
   )
+
+/** The settings that change only because this chart has another default than the release's. */
+function newDefaultLines({ release, computed }: InstallFacts, { values, effective }: InstallPlan): string[] {
+  if (release === undefined || computed === undefined) return []
+  const chosen = valueChanges(release.values, values).map(({ key }) => `${key}.`)
+  const lines = valueChanges(computed, effective)
+    .filter(({ key }) => !chosen.some((one) => one.startsWith(`${key}.`) || `${key}.`.startsWith(one)))
+    .filter(({ before, after }) => before !== undefined && after !== undefined)
+    .map(({ key, before, after }) => `${key}: ${before === '""' ? 'not set' : before} → ${after}`)
+  return [...lines, ...when(lines.length, 'to decline one, pass its value with --set')]
+}
 
 function changeLines({ values: before, written }: HelmRelease, after: ChartValues, image: string): string[] {
   const lines = settingLines(before, after)

@@ -96,6 +96,8 @@ export interface InstallFacts {
   /** Whether `--set paused=false` was given. A values file may have that value only because it is a copy of the chart's. */
   readonly endsPause?: boolean
   readonly release: HelmRelease | undefined
+  /** The release's values over the defaults of its own chart. A directory does not record those. */
+  readonly computed?: ChartValues | undefined
   readonly nodes: readonly KubeNode[]
   /** The ports of the running Starling pod, by node. */
   readonly ownPorts: ReadonlyMap<string, readonly number[]>

@@ -2,15 +2,12 @@ import { keepUsedText } from '../../../base/config/keep-section.ts'
 import { isObject } from '../../../base/core/is-object.ts'
 import { type ChartValues, mergeValues } from './values.ts'
 
-/** A new release keeps the images that have run. */
-export const initialKeepValues = { keepUsed: { enabled: true } } as const
-
 const settingOf = (values: ChartValues) =>
   mergeValues(...[values.keepUsed, values.config?.keepUsed].filter(isObject))
 
 export const keepsUsedImages = (values: ChartValues): boolean => settingOf(values).enabled === true
 
-/** Describes `keepUsed` and its disk cost in the plan. If it is off, as after an upgrade, this offers it. */
+/** Describes `keepUsed` and its disk cost in the plan. If it is off, this offers it. */
 export function keptText(values: ChartValues): string {
   const setting = settingOf(values)
   if (keepsUsedImages(values))

@@ -3,7 +3,7 @@ import { isObject } from '../../../base/core/is-object.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type { InstallFinding } from './facts.ts'
 import type { DaemonSetObject } from './objects.ts'
-import { withoutPauseLabels } from './paused.ts'
+import { withoutPauseLabel } from './paused.ts'
 
 /** The annotation of `kubectl rollout restart`, which the chart does not set. */
 const restartField = 'kubectl.kubernetes.io/restartedAt'
@@ -41,7 +41,7 @@ function manualFields(running: DaemonSetObject, planned: DaemonSetObject) {
 /** The plan reports a pause itself. */
 function unpausedSpec({ spec }: DaemonSetObject): DaemonSetObject['spec'] {
   const { nodeName: _, nodeSelector, ...others } = spec.template.spec
-  const pod = { ...others, nodeSelector: withoutPauseLabels(nodeSelector) }
+  const pod = { ...others, nodeSelector: withoutPauseLabel(nodeSelector) }
   return { ...spec, template: { ...spec.template, spec: pod } }
 }
 

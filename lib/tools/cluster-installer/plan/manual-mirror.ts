@@ -79,7 +79,7 @@ export function manualSteps(values: ChartValues, distributions: readonly KubeDis
   const hasEndpoint = (entry: unknown) => isObject(entry) && Array.isArray(entry.endpoint)
   const endpointsOf = (name: string) => [...new Set(distributions.flatMap((of) => upstreamUrls(of, name)))]
   const options = registries
-    .filter((name) => !hasEndpoint(values.mirrors?.[name]))
+    .filter((name) => !hasEndpoint(values.mirrors?.[name]) && !values.registryEndpoints?.[name])
     .map((name) => `--set 'mirrors.${name.replaceAll('.', '\\.')}.endpoint={${endpointsOf(name).join(',')}}'`)
   const endpoints = [
     "Starling treats every pulled image as private until it knows the registry's endpoints. Install with:",

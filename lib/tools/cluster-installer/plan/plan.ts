@@ -7,23 +7,28 @@ import type {
   InstallPlan,
   NodeInspection,
 } from './facts.ts'
-import { initialKeepValues } from './keep-values.ts'
 import { detectedLayerValues, retainLayersOf } from './layer-values.ts'
 import { initialMirrorValues } from './mirror-values.ts'
 import { overriddenValues, refuseMisplacedValues } from './misplaced-values.ts'
 import { nodeProblems, nodeWarnings, preventsSharing } from './node-findings.ts'
 import { selectNodes } from './node-selection.ts'
 import { decidingNodes } from './node-support.ts'
-import { initialOutageValues } from './outage-values.ts'
 import { blockedRegistries, embeddedRegistries, policyWarnings } from './registry-policy.ts'
-import { initialTagValues } from './tag-values.ts'
-import { type ChartValues, hostPortsOf, managesHosts, mergeValues, withoutRemovedKeys } from './values.ts'
+import { refuseRemovedValues } from './removed-values.ts'
+import {
+  type ChartValues,
+  hostPortsOf,
+  managesHosts,
+  mergeValues,
+  usesPlainListener,
+  withoutRemovedKeys,
+} from './values.ts'
 import { initialZoneValues } from './zone-values.ts'
 
 /**
  * Decides the release's values, and finds the problems that they would cause. The operator's values override the release's, which
- * override the detected ones. An upgrade gets no preset, `private`, `resolveTags`, `keepUsed` or zones, because each could
- * change the cluster's behaviour.
+ * override the detected ones. The values repeat none of the chart's defaults, so an upgrade adopts new ones. It gets neither zones
+ * nor a preset's paths and ports, because the release already works without them.
  * @throws StarlingError USAGE
  */
 export function planInstall(facts: InstallFacts): InstallPlan {
@@ -32,22 +37,23 @@ export function planInstall(facts: InstallFacts): InstallPlan {
   const inspected = [...inspections.values()]
   const paths = commonPaths(inspected)
   const chosen = chosenValues(facts)
+  refuseRemovedValues(chosen)
   const nodes = decidingNodes(facts, mergeValues(facts.defaults, chosen))
   const distribution = distributionOf(nodes, paths)
-  const preset = presetOf(facts, distribution, paths)
-  const initial = [
-    preset,
-    { private: 'credentials' },
-    initialTagValues(chosen),
-    initialOutageValues(mergeValues(preset, chosen)),
-    initialKeepValues,
-    initialZoneValues(nodes, { zoneLabel: facts.defaults.zoneLabel, ...chosen }),
-  ]
+  const { registryEndpoints, public: _public, ...preset } = presetOf(facts, distribution, paths)
+  const zones = initialZoneValues(nodes, { zoneLabel: facts.defaults.zoneLabel, ...chosen })
+  const initial = release === undefined ? mergeValues(preset, zones) : {}
+  // The plain listener serves no private image, so it needs no permission to list pods. An upgrade needs the endpoints too, because
+  // it may have shared images only while none was private.
+  const forListener = usesPlainListener(mergeValues(initial, chosen))
+    ? { public: { duringOutage: false }, ...(registryEndpoints !== undefined && { registryEndpoints }) }
+    : {}
   const propagation = inspected.every((node) => node.isSocketMountShared) ? {} : { mountPropagation: 'None' }
   const docker = inspected.some((node) => node.readsDockerCerts) && { dockerCerts: true }
   const { skippedNodes: _, ...settings } = mergeValues(
-    ...(release === undefined ? initial : []),
-    { hostCAs: true, containerd: { ...paths, ...propagation, ...docker } },
+    initial,
+    forListener,
+    { containerd: { ...paths, ...propagation, ...docker } },
     detectedLayerValues(inspections),
     chosen,
     chosen.image?.repository ? {} : { program: facts.program },
@@ -97,17 +103,15 @@ export function inspectionRequest(facts: InstallFacts): InspectionRequest {
 
 function chosenValues({ release, given, addsMirrors = false }: InstallFacts): ChartValues {
   const before = release?.values ?? initialMirrorValues(given, addsMirrors)
-  // Before 0.7.0, an image was required rather than chosen, and it contains the old version.
-  const dropsImage = /^0\.[0-6]\./.test(release?.version ?? '') && !given.image?.tag && !given.image?.digest
-  // As in registries.yaml, "*" needs no value. An old values file that the release already has keeps its old meaning.
-  const hasBareWildcard = given.mirrors?.['*'] === null && release?.values.mirrors?.['*'] !== null
-  const merged = mergeValues(
-    before,
-    dropsImage ? { image: { repository: '', tag: '', digest: '' } } : {},
-    given,
-    hasBareWildcard ? { mirrors: { '*': {} } } : {},
+  // A release can have "*" without a value beside other registries, where it meant that only those are shared. The chart rejects that.
+  const mirrors = before.mirrors ?? {}
+  const dropsWildcard = mirrors['*'] === null && Object.keys(mirrors).length > 1 && !given.mirrors?.['*']
+  const merged = mergeValues(before, given, dropsWildcard ? { mirrors: { '*': undefined } } : {})
+  // The chart takes an empty value of these two keys for its default.
+  const chosen = Object.entries(withoutRemovedKeys(merged, before)).filter(
+    ([key, value]) => !(['private', 'resolveTags'].includes(key) && (value ?? '') === ''),
   )
-  return withoutRemovedKeys(merged, before)
+  return Object.fromEntries(chosen)
 }
 
 function imageWarnings({ release }: InstallFacts, values: ChartValues): InstallFinding[] {

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { overridesTemplate } from './manual-changes.ts'
 import type { DaemonSetObject } from './objects.ts'
-import { isPausedByCommand, pauseLabelsOf } from './paused.ts'
+import { hasPauseLabel, isPausedByCommand } from './paused.ts'
 
 /** The effect of a plan on Starling's pods. */
 export type PodEffect = 'start' | 'keep running' | 'restart' | 'restart on deletion' | 'stop' | 'stay paused'
@@ -16,8 +16,8 @@ export function podEffect(
   applied: DaemonSetObject | undefined,
   planned: DaemonSetObject,
 ): PodEffect {
-  const hasPods = running !== undefined && pauseLabelsOf(running).length === 0 && !isPausedByCommand(running)
-  if (pauseLabelsOf(planned).length > 0) return hasPods ? 'stop' : 'stay paused'
+  const hasPods = running !== undefined && !hasPauseLabel(running) && !isPausedByCommand(running)
+  if (hasPauseLabel(planned)) return hasPods ? 'stop' : 'stay paused'
   if (!hasPods) return 'start'
   // Without Helm, the tool that applies the manifests owns their fields, and may have changed them in an overlay.
   const usesHelm = running.metadata.managedFields?.some(({ manager }) => manager.startsWith('helm'))

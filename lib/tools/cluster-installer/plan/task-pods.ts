@@ -3,7 +3,7 @@
 
 import type { InspectionRequest } from './facts.ts'
 import { type DaemonSetObject, type Named, nameLabel } from './objects.ts'
-import { pausedLabel, withoutPauseLabels } from './paused.ts'
+import { pausedLabel, withoutPauseLabel } from './paused.ts'
 
 export const inspectionName = 'starling-inspect'
 export const cleanupName = 'starling-cleanup'
@@ -59,7 +59,7 @@ export function cleanupDaemonSet(
         ? []
         : [{ name: 'socket', path: socketDir, mountPath: socketDir, readOnly: true }]),
     ],
-    nodeSelector: { ...withoutPauseLabels(nodeSelector), [pausedLabel]: 'true' },
+    nodeSelector: { ...withoutPauseLabel(nodeSelector), [pausedLabel]: 'true' },
   })
 }
 
@@ -110,7 +110,7 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
           // The pod of a dead node then disappears without its kubelet's confirmation.
           terminationGracePeriodSeconds: 0,
           tolerations: pod.tolerations,
-          nodeSelector: task.nodeSelector ?? withoutPauseLabels(pod.nodeSelector),
+          nodeSelector: task.nodeSelector ?? withoutPauseLabel(pod.nodeSelector),
           affinity: { nodeAffinity: pod.affinity?.nodeAffinity },
           imagePullSecrets: pod.imagePullSecrets,
           securityContext: pod.securityContext,

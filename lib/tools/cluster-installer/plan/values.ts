@@ -17,6 +17,7 @@ export interface ChartValues {
   readonly skippedNodes?: readonly string[] | null
   readonly ports?: Readonly<Record<string, number | null>>
   readonly mirrors?: Mapping | null
+  readonly registryEndpoints?: Mapping | null
   readonly config?: Mapping | null
   readonly [key: string]: unknown
 }
@@ -32,20 +33,31 @@ export function mergeValues(...layers: readonly Mapping[]): ChartValues {
 }
 
 /** The mappings whose keys `--set KEY=null` removes. Helm removes only the keys that the chart's defaults have. */
-const openMappings = ['mirrors', 'registryConfigs', 'config'] as const
+const openMappings = ['mirrors', 'registryConfigs', 'resolveTags', 'config'] as const
 
 /**
  * Marks each key that `--set` has given the value null as removed. In a values file, a registry without a value is an entry.
  * @param set the values from the `--set` options alone
  */
 export function withRemovalMarks(values: ChartValues, set: ChartValues): ChartValues {
-  const marks = openMappings.flatMap((section) => {
-    const keys = Object.entries(isObject(set[section]) ? set[section] : {}).filter(
-      ([, value]) => value === null,
-    )
-    return keys.map(([key]) => ({ [section]: { [key]: undefined } }))
-  })
+  const marks = openMappings.flatMap((section) =>
+    nullPaths(set[section], section === 'config').map((path) => ({
+      [section]: path.reduceRight<unknown>((value, key) => ({ [key]: value }), undefined),
+    })),
+  )
   return mergeValues(values, ...marks)
+}
+
+function nullPaths(mapping: unknown, isDeep: boolean): string[][] {
+  return Object.entries(isObject(mapping) ? mapping : {}).flatMap(([key, value]) => {
+    if (value === null) return [[key]]
+    return isDeep ? nullPaths(value, isDeep).map((path) => [key, ...path]) : []
+  })
+}
+
+function withoutMarks(mapping: Mapping): Mapping {
+  const kept = Object.entries(mapping).filter(([, value]) => value !== undefined)
+  return Object.fromEntries(kept.map(([key, value]) => [key, isObject(value) ? withoutMarks(value) : value]))
 }
 
 /** Drops the keys that `withRemovalMarks` has marked. Empty `mirrors` would share every registry, so removing the last one shares none. */
@@ -53,10 +65,10 @@ export function withoutRemovedKeys(values: ChartValues, before: ChartValues): Ch
   const sharedAll = before.mirrors !== null && Object.keys(before.mirrors ?? {}).length === 0
   const sections = openMappings.flatMap((section) => {
     const mapping = values[section]
-    if (!isObject(mapping) || !Object.values(mapping).includes(undefined)) return []
-    const kept = Object.entries(mapping).filter(([, value]) => value !== undefined)
-    const sharesNone = section === 'mirrors' && kept.length === 0 && !sharedAll
-    return [[section, sharesNone ? null : Object.fromEntries(kept)]]
+    if (!isObject(mapping)) return []
+    const kept = withoutMarks(mapping)
+    const isEmptied = Object.keys(kept).length === 0 && Object.keys(mapping).length > 0
+    return [[section, section === 'mirrors' && isEmptied && !sharedAll ? null : kept]]
   })
   return { ...values, ...Object.fromEntries(sections) }
 }

@@ -1,0 +1,74 @@
+{{- /* Fails on values that an earlier release may have, and that this chart would reject or misread. */}}
+{{- define "starling.checkValues" -}}
+{{- $problems := list }}
+{{- range $prefix, $document := dict "" (omit .Values "config") "config." (.Values.config | default dict) }}
+{{- range $removed := $.Files.Get "removed-settings.json" | fromJsonArray }}
+{{- $given := $document }}
+{{- range splitList "." $removed.key }}
+{{- if and (kindIs "map" $given) (hasKey $given .) }}{{ $given = get $given . }}{{ else }}{{ $given = first list }}{{ end }}
+{{- end }}
+{{- $path := print $prefix $removed.key }}
+{{- $uses := dict $path $given }}
+{{- if and $removed.value (kindIs "map" $given) }}
+{{- range $name, $value := $given }}{{ $_ := set $uses (printf "%s.%s" $path (replace "." `\.` $name)) $value }}{{ end }}
+{{- end }}
+{{- range $name, $value := $uses }}
+{{- if and (not (kindIs "invalid" $value)) (or (not $removed.value) (eq (toString $value) (toString $removed.value))) }}
+{{- $subject := empty $removed.value | ternary "the key" (printf "the value %v of" $value) }}
+{{- $problems = append $problems (printf "%s %s has been removed; %s. To delete it from the release, upgrade with --reset-then-reuse-values --set '%s=null'" $subject $name $removed.replacement $name) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- $mirrors := .Values.mirrors | default dict }}
+{{- if and (kindIs "invalid" (get $mirrors "*")) (gt (len $mirrors) 1) }}
+{{- $problems = append $problems `mirrors has "*" without a value beside other registries; write "*": {} to share every registry, or delete that line to share only the others. To delete it from the release, upgrade with --reset-then-reuse-values --set 'mirrors.*=null'` }}
+{{- end }}
+{{- /* The charts before 0.9.0 had no keepUsed, and the defaults private: [] and resolveTags: true. */}}
+{{- if and (not (.Values.keepUsed | default dict).period) (or (eq (toJson .Values.private) "[]") (eq (toJson .Values.resolveTags) "true")) .Release.IsUpgrade }}
+{{- $problems = append $problems "--reuse-values has carried over the unsafe defaults of a chart before 0.9.0; use --reset-then-reuse-values instead" }}
+{{- end }}
+{{- with $problems }}{{ fail (join "\n" .) }}{{ end }}
+{{- end }}
+
+{{- /*
+Fails before an upgrade from a release that cannot share a cluster with this one, unless its pods have stopped. The pods decide, because
+a stalled rollout can have left some behind. A pod that is being deleted does not count: on a dead node, it remains for ever.
+*/}}
+{{- define "starling.checkUpgrade" -}}
+{{- if .Release.IsUpgrade }}
+{{- $namespace := include "starling.namespace" . }}
+{{- $tooOld := `^0\.([0-9]|1[0-3])\.` }}
+{{- $agent := lookup "apps/v1" "DaemonSet" $namespace (include "starling.name" .) }}
+{{- /* The charts before 0.3.0 rendered this Secret, so Helm deletes it in the upgrade unless it has the annotation. */}}
+{{- if not (dig "metadata" "annotations" "starling/keys-outside-release" "" $agent) }}
+{{- with lookup "v1" "Secret" $namespace "starling-authority" }}
+{{- if ne (dig "metadata" "annotations" "helm.sh/resource-policy" "" .) "keep" }}
+{{- fail (printf "this upgrade could delete the cluster's keys; first run: kubectl annotate --overwrite secret -n %s starling-authority helm.sh/resource-policy=keep" $namespace) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- range (lookup "v1" "Pod" $namespace "").items }}
+{{- $labels := .metadata.labels | default dict }}
+{{- $version := get $labels "app.kubernetes.io/version" }}
+{{- if and (eq (get $labels "app.kubernetes.io/name") "starling") (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (regexMatch $tooOld $version) (not .metadata.deletionTimestamp) }}
+{{- fail (printf "Starling %s is running, and versions before 0.14.0 must be stopped for an upgrade. In a clone of the new version, run bin/kubectl-starling pause -n %s, repeat this upgrade, and then run bin/kubectl-starling resume -n %s" $version $namespace $namespace) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{- /*
+The protective values that are off in a release whose defaults `--reuse-values` has carried over from a chart without registryEndpoints.
+Helm merges those defaults with the operator's values before the chart sees them, so each false may be a choice, and must stay.
+*/}}
+{{- define "starling.carriedOff" -}}
+{{- if and .Release.IsUpgrade (not (hasKey .Values "registryEndpoints")) }}
+{{- $config := include "starling.config" . | fromYaml }}
+{{- $off := list }}
+{{- range $key, $value := dict "hostCAs" .Values.hostCAs "keepUsed" $config.keepUsed.enabled "public.duringOutage" $config.public.duringOutage }}
+{{- if not $value }}{{ $off = append $off $key }}{{ end }}
+{{- end }}
+{{- join ", " $off }}
+{{- end }}
+{{- end }}
