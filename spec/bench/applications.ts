@@ -3,7 +3,6 @@ import { holdersOf, type Lab, type LabNode, registry } from '../integration/cont
 import { kubeletPull } from '../integration/cri-rollout.ts'
 import { sentByUpstream } from '../integration/flights-lab.ts'
 import { eventually } from '../support/eventually.ts'
-import { installed } from '../support/installed.ts'
 import { type RealisticImage, realisticImage } from '../support/realistic-image.ts'
 import type { Benchmark, Table } from './benchmark.ts'
 import { mirrorCpuSeconds } from './pulls/round.ts'
@@ -140,7 +139,6 @@ export const applications: Benchmark = {
           const configure = (config: object) => ({
             ...config,
             ...(name === 'keepUsed' && { keepUsed: { enabled: true } }),
-            ...installed,
           })
           const setup = {
             nodes: firstNodes + newNodes,

@@ -10,7 +10,7 @@ import type { Benchmark } from './benchmark.ts'
 import { measureSituations } from './support/situations.ts'
 
 const mb = 1_000_000
-const testbed = { nodes: 3, hasReadmeSettings: true }
+const testbed = { nodes: 3 }
 
 function healthy(layers: string, sizesMb: readonly number[]): Situation {
   const sizeBytes = sizesMb.reduce((a, b) => a + b) * mb

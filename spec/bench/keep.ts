@@ -5,7 +5,6 @@ import { startKeepLab } from '../integration/keep-lab.ts'
 import { builtBin } from '../support/built.ts'
 import { editConfig } from '../support/cluster/joined-nodes.ts'
 import { eventually } from '../support/eventually.ts'
-import { installed } from '../support/installed.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
 import type { Benchmark, Table } from './benchmark.ts'
@@ -23,7 +22,7 @@ const sampleMs = 45_000
 /** Two nodes keep every image, of which the first has a container each. */
 async function idle(log: (line: string) => void, count: number): Promise<Table> {
   await using undo = new AsyncDisposableStack()
-  const configure = (config: object) => ({ ...config, ...installed, public: { repositories: [registry] } })
+  const configure = (config: object) => ({ ...config, public: { repositories: [registry] } })
   const lab = await startKeepLab(undo, { nodes: 2, started: 0, bin: await builtBin(), configure })
   const nodes = lab.nodes.map(({ starling }) => starling)
   const { containerd } = lab.node(0)

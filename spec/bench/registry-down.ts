@@ -50,7 +50,8 @@ async function measure(failures: readonly string[], log: (line: string) => void)
     network,
     cri: true,
     releaseOf: (index) => releases[index],
-    configure: (config) => ({ ...config, resolveTags: 'current', 'disable-default-registry-endpoint': true }),
+    // The benchmark replaces the registry's endpoint, which would make its images private.
+    settings: { private: [], 'disable-default-registry-endpoint': true },
   })
   const rows: (string | number)[][] = []
   for (const [failure, what] of failures.entries()) {

@@ -12,7 +12,6 @@ import {
 } from '../support/containerd.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
-import { addedSettings } from '../support/installed.ts'
 import { writeDockerArchive } from '../support/oci-files.ts'
 import { buildImage, hostPlatform, type PlatformImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -36,7 +35,7 @@ describe('three containerd nodes in an air gap', {
       nodes: 3,
       mirrors: [registry],
       // Disable the fallback, so that containerd does not try to resolve the nonexistent registry.
-      configure: (config) => ({ ...config, ...addedSettings, 'disable-default-registry-endpoint': true }),
+      configure: (config) => ({ ...config, 'disable-default-registry-endpoint': true }),
       async store(place) {
         const certsDir = join(place.dir, 'certs.d')
         const dir = join(place.dir, 'cd')

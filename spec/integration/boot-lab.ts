@@ -9,7 +9,7 @@ import { startContainerd } from '../support/containerd.ts'
 import type { ContainerdRelease } from '../support/containerd-release.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
-import { installed } from '../support/installed.ts'
+import { defaultModes } from '../support/installed.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { registry, startLab } from './containerd-lab.ts'
@@ -33,7 +33,7 @@ export async function startBootLab(maxNewNodes: number) {
       network,
       configure: (config, { index, dir }) => ({
         ...config,
-        ...installed,
+        ...defaultModes,
         ...(index === 1 && { boot: { port: bootPort, dir: join(dir, 'boot') } }),
       }),
     }),

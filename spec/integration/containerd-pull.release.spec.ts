@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
+import { unchecked } from '../support/cluster.ts'
 import { fastestSnapshotter } from '../support/containerd.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
@@ -10,7 +11,8 @@ import { type Lab, madeUp, registry, skipLab, startLab, waitHolders, wrongBlobs 
 describe('images shared between three containerd nodes', { skip: skipLab }, () => {
   let lab: Lab
   before(async () => {
-    lab = await startLab({ cri: true, snapshotter: fastestSnapshotter() })
+    // These are the settings with which a pull from a peer needs no request to the registry.
+    lab = await startLab({ settings: unchecked, cri: true, snapshotter: fastestSnapshotter() })
   })
   after(() => lab?.[Symbol.asyncDispose]())
 

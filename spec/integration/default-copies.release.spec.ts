@@ -4,7 +4,6 @@ import { copyFile, mkdir, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { eventually } from '../support/eventually.ts'
-import { installed } from '../support/installed.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { registry, skipLab, startLab } from './containerd-lab.ts'
 import { pull } from './private-lab.ts'
@@ -16,7 +15,7 @@ it("pulls follow a change to _default's CA file while a host's Starling is stopp
     nodes: 1,
     cri: true,
     mirrors: ['*'],
-    configure: (config) => ({ ...config, ...installed, manageHosts: true }),
+    configure: (config) => ({ ...config, manageHosts: true }),
   })
   const { starling } = lab.node(0)
   const at = (...names: string[]) => join(starling.dir, 'certs.d', ...names)

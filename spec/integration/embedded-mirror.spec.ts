@@ -14,7 +14,7 @@ import { contactedHosts, embeddedTable, headerOf, startK3s } from '../adapters/h
 import { makeForeignCertificate } from '../cluster/trust/foreign-pki.ts'
 import { createContainer } from '../support/containers.ts'
 import { eventually } from '../support/eventually.ts'
-import { managedHosts, suiteSettings } from '../support/installed.ts'
+import { installedSettings, managedHosts } from '../support/installed.ts'
 import { writeDockerArchive } from '../support/oci-files.ts'
 import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { runToEnd } from '../support/processes.ts'
@@ -95,7 +95,7 @@ describe("RKE2's hosts.toml with a disabled default endpoint", { skip: skipLab }
 
   before(async () => {
     const settings = {
-      ...suiteSettings,
+      ...installedSettings,
       ...managedHosts,
       'disable-default-registry-endpoint': true,
     }
@@ -225,8 +225,7 @@ describe("RKE2's hosts.toml with a disabled default endpoint", { skip: skipLab }
       `https://${hubAlias}#attempt-2`,
       `${registryUrl}/after`,
     ]
-    const between = suiteSettings.resolveTags === 'current' ? secondEntry : []
-    assert.deepEqual(await routeTo('docker.io'), [registryUrl, ...between, 'registry'])
+    assert.deepEqual(await routeTo('docker.io'), [registryUrl, ...secondEntry, 'registry'])
   })
 
   it('serves a public image in an outage that was pulled by digest through a pull-only mirror', async (test) => {

@@ -5,7 +5,6 @@ import type { ListedImport } from '../../lib/images/import/cluster/client.ts'
 import { importsClient } from '../../lib/images/import/cluster/client.ts'
 import { openCri } from '../support/cri/client.ts'
 import { fakeKubectl } from '../support/fake-kubectl.ts'
-import { addedSettings } from '../support/installed.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, type ImageSpec, type PlatformImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
@@ -55,7 +54,6 @@ export async function startImportLab(
       envOf: (index) => ({ ...options.envOf?.(index), STARLING_IMPORTS_DIR: join(dir, 'bin', 'config-map') }),
       registryKind: 'token',
       diskOf: smallDiskOf,
-      configure: (config) => ({ ...config, private: 'credentials', ...addedSettings }),
     }),
   )
   const diskOf = (node: LabNode) => smallDiskOf(lab.nodes.indexOf(node)) ?? node.starling.dir

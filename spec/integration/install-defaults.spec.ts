@@ -129,7 +129,7 @@ describe('hosts with the defaults of starling install', {
   it("learn through containerd's proxy that an image is public, and serve it in an outage", async () => {
     const { id, byTag } = await seed('open/app', 'anyone')
     const reasonOf = async () =>
-      JSON.parse(await agent.type(...starling, 'images', 'open/app', '--output=json')).items[0]
+      JSON.parse(await agent.type(...starling, 'images', '--search=open/app', '--output=json'))[0]
         .withoutRegistry.reason
     await eventually(async () => (await reasonOf()) === 'public', waiting)
     breakRegistry('open/app')

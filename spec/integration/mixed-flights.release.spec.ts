@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { fastestSnapshotter } from '../support/containerd.ts'
 import { eventually } from '../support/eventually.ts'
+import { defaultModes } from '../support/installed.ts'
 import { measure } from '../support/limits.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
@@ -21,6 +22,7 @@ describe('nodes of this version and of the last release', {
   before(async () => {
     const bin = await releasedBin()
     lab = await startLab({
+      settings: defaultModes,
       nodes: currentNodes + releasedNodes,
       started: 0,
       cri: true,

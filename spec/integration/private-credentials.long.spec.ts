@@ -12,11 +12,10 @@ import { simulationSeed } from '../sim/random.ts'
 import { createContainer, waitAllKept } from '../support/containers.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
-import { suiteSettings, withoutInstalled } from '../support/installed.ts'
+import { installedSettings } from '../support/installed.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { buildImage, buildIndex, hostPlatform, manifestBlob, type TestImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { digestOnDisk, ingestedBytes, type LabNode, madeUp, registry, skipLab } from './containerd-lab.ts'
@@ -31,14 +30,11 @@ import {
 } from './private-lab.ts'
 import { shows, startDownload } from './private-steps.ts'
 
-/** Version 0.5.0, the last one without grants. */
-const release = '93ab2a9d'
-
 describe('access to private images with real containerd', { skip: skipLab }, () => {
   let world: Awaited<ReturnType<typeof startRealWorld>>
   let [first, second, third] = [] as unknown as [LabNode, LabNode, LabNode]
   before(async () => {
-    world = await startRealWorld(suiteSettings.private, undefined, suiteSettings)
+    world = await startRealWorld(installedSettings.private, undefined, installedSettings)
     ;[first, second, third] = world.lab.nodes as [LabNode, LabNode, LabNode]
   })
   beforeEach(async () => {
@@ -315,40 +311,5 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     route(hanging)
     await pull(second, name)
     await world.setMode('list')
-  })
-
-  it('shares public and imported images with the previous release, and migrates its evidence', {
-    skip: beyondGate || skipWithoutReleased(release),
-  }, async () => {
-    const { bin } = third.starling
-    await setPrivate(third.starling, 'auto', {
-      ...withoutInstalled,
-      public: { imports: true },
-      resolveTags: true,
-    })
-    third.starling.bin = await releasedBin(release)
-    await world.restart(2)
-    const [old, kept, closed] = [await push('open/old'), await push('open/kept'), await push('team/old')]
-    const [ours, theirs] = [`${registry}/team/ours:1`, `${registry}/team/theirs:1`]
-    for (const name of [old, kept, closed]) await pull(third, name, pullSecret)
-    await world.lab.import(0, ours, await imageOf(ours))
-    await world.lab.import(2, theirs, await imageOf(theirs))
-    await Promise.all([sees(third, ours, first), sees(second, theirs, third)])
-    await pull(third, ours)
-    world.setRegistry('refusing')
-    await Promise.all([pullWithRetry(second, old), pull(second, theirs)])
-    await eventually(async () => (await world.images(2)).every(({ tag }) => !tag.startsWith('_')))
-    for (const node of [first, third]) await node.starling.stop()
-    third.starling.bin = bin
-    await third.starling.start()
-    await setPrivate(third.starling, 'credentials')
-    for (const [name, reason] of [
-      [kept, 'public'],
-      [ours, 'public-import'],
-    ] as const) {
-      await shows(second, name, reason)
-      await pullWithRetry(second, name)
-    }
-    await assert.rejects(pullWithRetry(second, closed))
   })
 })

@@ -11,7 +11,7 @@ import { createContainer } from '../support/containers.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
-import { installed, installedSettings, managedHosts } from '../support/installed.ts'
+import { installedSettings, managedHosts } from '../support/installed.ts'
 import { measure } from '../support/limits.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
@@ -203,7 +203,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     for (const { starling } of lab.nodes) await setPrivate(starling, [], { public: undefined })
     t.after(() =>
       Promise.all(
-        lab.nodes.map(({ starling }) => setPrivate(starling, installed.private, installedSettings)),
+        lab.nodes.map(({ starling }) => setPrivate(starling, installedSettings.private, installedSettings)),
       ),
     )
     const [id] = [await push('open/host', 'only'), await push('team/host', 'only')]

@@ -7,7 +7,7 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { type Cluster, createCluster, type NodeConfigFile } from '../support/cluster.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import type { PullSecret } from '../support/cri/client.ts'
-import { installed, installedSettings, managedHosts } from '../support/installed.ts'
+import { defaultModes, installedSettings, managedHosts } from '../support/installed.ts'
 import type { TestImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { tempFolder } from '../support/temp-folder.ts'
@@ -49,10 +49,8 @@ export interface TestbedOptions {
   readonly linkRate?: string
   /** The keys of each node's configuration that differ from `readmeSettings`. Default: `workerCount` workers. */
   readonly settings?: Readonly<Record<string, NodeConfigFile>>
-  /** The program of each node. Default: the build of this repository. With this option, `private` and `public` are unset, as releases require. */
+  /** The program of each node. Default: the build of this repository. With this option, the nodes have only `defaultModes`. */
   readonly binOf?: (index: number) => string | undefined
-  /** Keeps `private` and `public` despite `binOf`. Versions from 0.6.0 accept them. */
-  readonly hasReadmeSettings?: boolean
   /** Every hosts.toml lists an endpoint with this link and only the `pull` capability before the registry. */
   readonly endpoint?: EndpointLink
   /** The round trip between the first node and the others. Needs ethtool. */
@@ -125,13 +123,10 @@ export async function startTestbed(options: TestbedOptions): Promise<Testbed> {
       // Other tests shorten the grace period; this suite needs the default.
       configure: ({ shutdownGrace: _, ...config }) => ({
         ...config,
-        ...(options.binOf ? installed : { ...readmeSettings, ...managedHosts }),
+        ...(options.binOf ? defaultModes : { ...readmeSettings, ...managedHosts }),
         ...Object.fromEntries(
           Object.entries(settings).map(([key, value]) => [key, { ...(config[key] as object), ...value }]),
         ),
-        // Earlier releases reject `current`, and all builds of a comparison need the same settings.
-        ...(options.binOf && { resolveTags: undefined }),
-        ...(options.binOf && !options.hasReadmeSettings && { private: undefined, public: undefined }),
       }),
       async store(place) {
         await mountDisk(join(place.dir, 'data'), undo)

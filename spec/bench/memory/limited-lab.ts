@@ -1,6 +1,7 @@
 import { type Lab, type LabNode, startLab } from '../../integration/containerd-lab.ts'
 import { namespaceNetwork } from '../../support/cluster/namespaces.ts'
 import type { ClusterNetwork } from '../../support/cluster/network.ts'
+import { defaultModes } from '../../support/installed.ts'
 import { createMemoryCgroup, type MemoryCgroup } from '../../support/memory-cgroup.ts'
 import type { Rates } from '../support/bench-lab.ts'
 
@@ -38,7 +39,9 @@ export async function withLimitedLab<T>(
   }
   const containerd = { cri: true, snapshotter: 'overlayfs', pullTimeoutMs: 1_200_000 } as const
   const bytesPerSecond = rates.upstreamMbit * 125_000
-  const lab = stack.use(await startLab({ nodes, started: 0, network, bytesPerSecond, ...containerd }))
+  const lab = stack.use(
+    await startLab({ settings: defaultModes, nodes, started: 0, network, bytesPerSecond, ...containerd }),
+  )
   for (const { starling } of lab.nodes) {
     starling.bin = binOf(starling.index)
     await starling.start()

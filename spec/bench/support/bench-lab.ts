@@ -5,6 +5,7 @@ import {
   namespaceNetwork,
 } from '../../support/cluster/namespaces.ts'
 import type { ClusterOptions } from '../../support/cluster.ts'
+import { defaultModes } from '../../support/installed.ts'
 import type { RegistryKind } from '../../support/upstream-registry.ts'
 
 export const mib = 2 ** 20
@@ -48,7 +49,15 @@ export async function withLab<T>(
   const bytesPerSecond = rates.upstreamMbit * 125_000
   const started = Math.min(nodes, startBatch)
   const containerd = { cri: true, snapshotter: 'overlayfs', pullTimeoutMs } as const
-  await using lab = await startLab({ nodes, started, network, bytesPerSecond, ...containerd, ...rest })
+  await using lab = await startLab({
+    settings: defaultModes,
+    nodes,
+    started,
+    network,
+    bytesPerSecond,
+    ...containerd,
+    ...rest,
+  })
   for (let first = started; first < nodes; first += startBatch)
     await Promise.all(lab.nodes.slice(first, first + startBatch).map(({ starling }) => starling.start()))
   await lab.cluster.waitWhole(undefined, 60_000)

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { bootPath } from '../../../lib/base/core/boot-entry.ts'
 import { secondEntryPath } from '../../../lib/base/core/mirror-header.ts'
-import { installed, installedSettings } from '../../support/installed.ts'
+import { installedSettings } from '../../support/installed.ts'
 import {
   type ClientKey,
   image,
@@ -64,7 +64,7 @@ const closed: Served = {
 }
 const open = { repositories: [`${registry}/open`, otherRegistry] }
 const list = { private: [`${registry}/team`] }
-const credentials = (exceptions = {}) => ({ ...installed, public: { ...open, ...exceptions } })
+const credentials = (exceptions = {}) => ({ public: { ...open, ...exceptions } })
 const byNamespace = { ...installedSettings, ...credentials(installedSettings.public) }
 const declared = credentials({ repositories: [`${registry}/team`] })
 const retry = { namespace: 'shop', isRetry: true } as const

@@ -79,7 +79,7 @@ async function pull(text: string, options: Options, context: CliContext): Promis
       `containerd does not use this mirror for ${reference.registry}: no matching hosts.toml in ${config.certsDir} lists it; ${advice.configure()}`,
     )
   }
-  const hasResolvedTag = reference.digest === undefined && report.pieces.length > 0
+  const hasResolvedTag = reference.digest === undefined && report.failure === null
   if (hasResolvedTag && resolveTagsOf(config, reference.registry) === 'current')
     context.note(`this test resolved the tag in the cluster; a pull first checks it at ${reference.registry}`)
   if (options.output !== 'table' || report.pieces.length > 0) {

@@ -13,7 +13,7 @@ import { startContainerd } from '../../../../support/containerd.ts'
 import { createContainer } from '../../../../support/containers.ts'
 import { openCri } from '../../../../support/cri/client.ts'
 import { elapse } from '../../../../support/elapse.ts'
-import { installedSettings, withoutInstalled } from '../../../../support/installed.ts'
+import { installedSettings } from '../../../../support/installed.ts'
 import { writeOciArchive } from '../../../../support/oci-files.ts'
 import { runOrFail } from '../../../../support/processes.ts'
 import { pullSecret } from '../../../../support/upstream-registry.ts'
@@ -135,7 +135,7 @@ export async function startRealContract(bin?: string, checksTags = true, labOpti
     const settings =
       released === undefined
         ? installedSettings
-        : { ...withoutInstalled, private: 'credentials', resolveTags: true }
+        : { public: undefined, keepUsed: undefined, resolveTags: true }
     await writeFile(
       starling.configFile,
       stringify({ ...parse(await readFile(starling.configFile, 'utf8')), ...settings }),
