@@ -1,9 +1,10 @@
-// Connects `public.duringOutage: namespaces` with the catalog, the tags and the registry.
+// Connects `public.duringOutage: namespaces` and `hosts` with the catalog, the tags and the registry.
 
 import { manifestUrl } from '../adapters/upstream/manifest-request.ts'
 import { advice } from '../base/core/advice.ts'
 import type { CatalogService } from '../base/core/cluster.ts'
 import { complete } from '../base/core/compose.ts'
+import type { StoreChange } from '../base/core/content-store.ts'
 import { isDigest } from '../base/core/digest.ts'
 import { StarlingError } from '../base/core/errors.ts'
 import { isObject } from '../base/core/is-object.ts'
@@ -14,14 +15,19 @@ import type { TagCheck } from '../base/core/tag-check.ts'
 import { userRecords } from '../images/keep/keep-facts.ts'
 import { tagMark } from '../images/keep/plan/cluster.ts'
 import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../mirror/access/declared-outages.ts'
+import { heldDigests } from '../mirror/access/held-digests.ts'
 import { NamespaceAccess, type UseRecords } from '../mirror/access/namespace-access.ts'
+import { RefusedPulls } from '../mirror/access/refused-pulls.ts'
+import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { SilentRegistries } from '../mirror/access/silent-registries.ts'
+import { type Account, Suspensions, suspensionsFile } from '../mirror/access/suspensions.ts'
 import type { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import type { OutageHints } from '../mirror/tags/outage-hints.ts'
 import type { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { newest } from '../mirror/tags/rules/builds.ts'
 import type { TagNotes } from '../mirror/tags/tag-notes.ts'
 import type { PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
+import { StandaloneHost } from './standalone-host.ts'
 
 export type OutageOptions = Pick<
   PeerNetworkOptions,
@@ -31,14 +37,14 @@ export type OutageOptions = Pick<
 interface Parts {
   readonly catalog: CatalogService
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
-  readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
+  readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
   readonly hints: Pick<OutageHints, 'declared'>
   readonly attempts: Pick<PullAttempts, 'refusalOf'>
   readonly hasPage: (registry: string, check: TagCheck) => boolean
 }
 
-const isEnabled = (settings: AccessSettings) =>
+const hasRecords = (settings: AccessSettings) =>
   settings.outageAudience === 'namespaces' && settings.keepUsed !== undefined
 
 export function createOutages(
@@ -47,11 +53,13 @@ export function createOutages(
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
+  const host = new StandaloneHost({ store: config.store, hasPods: listPods !== undefined, clock })
+  const servesHosts = () => settings().outageAudience === 'hosts' && host.isPossible
   const declarations = new DeclaredOutages(
     complete({
       catalog,
       clock,
-      isEnabled: () => isEnabled(settings()),
+      isEnabled: () => hasRecords(settings()) || servesHosts(),
       whileDeclared: (isNew) => hints.declared(isNew),
       file: declarationsFile(config.dataDir, log),
     }),
@@ -59,7 +67,7 @@ export function createOutages(
   const records: UseRecords = {
     hasRun: userRecords(catalog, settings, clock),
     buildsIn: ({ registry, repository }) =>
-      isEnabled(settings()) ? catalog.builds(registry, repository) : [],
+      hasRecords(settings()) ? catalog.builds(registry, repository) : [],
     taggedMs({ registry, repository, reference: tag }, digest) {
       if (isDigest(tag)) return undefined
       const [name, mark] = [{ registry, repository, tag }, tagMark({ registry, repository, digest }, tag)]
@@ -89,7 +97,32 @@ export function createOutages(
       clock,
     }),
   )
+  const hasRecord = ({ userId, ...name }: Account) =>
+    catalog
+      .builds(name.registry, name.repository)
+      .some((digest) => records.hasRun({ ...name, digest }, userId))
+  const suspensions = new Suspensions({
+    catalog,
+    hasRecord,
+    periodMs: () => settings().keepUsed?.periodMs,
+    file: suspensionsFile(config.dataDir, log),
+    clock,
+  })
+  const refusals = listPods && new RefusedPulls({ suspensions, hasRecord, listPods, clock })
+  const tagOf = ({ registry, repository, reference: tag }: PulledName) => ({ registry, repository, tag })
   const namespaces = new NamespaceAccess({
+    suspensions,
+    refusals,
+    standalone: {
+      check: async () => servesHosts() && host.check(),
+      wasFound: () => servesHosts() && host.wasFound,
+      held: (name) => heldDigests(catalog, name),
+      choose: async (name) =>
+        isDigest(name.reference) ? name.reference : (await builds.choose(tagOf(name))).digest,
+    },
+    hasNoEndpoint: (registry) => settings().hasNoUpstream?.(registry) === true,
+    hasNeverResponded: (registry) => images.unverified.hasNeverResponded(registry),
+    failsForContainerd: (name) => client.failsForContainerd(tagOf(name)),
     images,
     records,
     silence,
@@ -102,17 +135,20 @@ export function createOutages(
     log: log.child({ part: 'registry' }),
     isDeclared: (registry) => declarations.has(registry),
     newestOf: (name, digests) =>
-      builds.chooseAmong(
-        { registry: name.registry, repository: name.repository, tag: name.reference },
-        digests,
-        (digest) => (records.taggedMs(name, digest) ?? 0) / 1000,
-      ),
+      builds.chooseAmong(tagOf(name), digests, (digest) => (records.taggedMs(name, digest) ?? 0) / 1000),
     async manifestUrl(name) {
       const host = (await client.hostsOf(name.registry, name.reference).catch(() => undefined))?.at(-1)
       return host && manifestUrl(host, name)
     },
   })
-  return { namespaces, declarations }
+  return {
+    outages: { namespaces, declarations, suspensions },
+    refusals,
+    storeChanged(change: StoreChange): void {
+      refusals?.storeChanged(change)
+      if (change.type === 'snapshot' && servesHosts()) void host.check()
+    },
+  }
 }
 
 /** The action `outage-declare` of the ops API. It takes `{ registry, forMs }` or nothing, and returns all declarations. */
@@ -125,15 +161,19 @@ export function outageActions(network: () => PeerNetwork | undefined): AdminActi
         throw new StarlingError('OPS_UNAVAILABLE', 'this node is not sharing images now', {
           hint: `see ${advice.command('status')}`,
         })
-      const { catalog, imageAccess, tags } = current
+      const { catalog, tags } = current
       if (registry === undefined) return { outages: tags.declarations.list() }
-      if (!isEnabled(imageAccess.settings()))
-        throw new StarlingError('USAGE', 'no namespace has a record, so a declaration would have no effect', {
-          hint: advice.either({
-            pod: advice.set({ 'public.duringOutage': 'namespaces', 'keepUsed.enabled': true }),
-            host: 'use it in a Kubernetes installation',
-          }),
-        })
+      if (!tags.declarations.isEnabled)
+        throw new StarlingError(
+          'USAGE',
+          'no private image is served in an outage, so a declaration would have no effect',
+          {
+            hint: advice.either({
+              pod: advice.set({ 'public.duringOutage': 'namespaces', 'keepUsed.enabled': true }),
+              host: `on a host without a kubelet, ${advice.set({ 'public.duringOutage': 'hosts' })}`,
+            }),
+          },
+        )
       if (typeof registry !== 'string' || !catalog.registries().includes(registry))
         throw new StarlingError(
           'NOT_FOUND',

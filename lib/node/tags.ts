@@ -5,6 +5,7 @@ import { isInCluster, type TagName } from '../base/core/cluster.ts'
 import { complete } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
 import type { TagRules } from '../base/core/settings.ts'
+import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import { FailedPulls } from '../mirror/tags/failed-pulls.ts'
@@ -104,23 +105,35 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     rng,
     metrics,
   })
-  const outages = createOutages(options, complete(parts, { builds, notes, attempts, hasPage, hints }))
+  const { outages, refusals, ...access } = createOutages(
+    options,
+    complete(parts, { builds, notes, attempts, hasPage, hints }),
+  )
+  const isHeld = ({ registry, repository, reference }: PulledName) =>
+    isDigest(reference)
+      ? isInCluster(catalog, registry, reference)
+      : builds.held({ registry, repository, tag: reference }).length > 0
   const failures = new FailedPulls({
     pulls,
     filter,
     clock,
     originalsOf,
     check: (name) => check(name, { followsPull: true }),
-    isHeld: ({ registry, repository, reference }) =>
-      isDigest(reference)
-        ? isInCluster(catalog, registry, reference)
-        : builds.held({ registry, repository, tag: reference }).length > 0,
+    isHeld,
     repositoryOf({ registry, repository, reference: tag }) {
       const held = catalog.builds(registry, repository)
       const isPublic = held.some((digest) => facts.publicBy({ registry, repository, tag }, digest))
       return { isPrivate: held.length > 0 && !isPublic, tags: catalog.tags(registry, repository) }
     },
     listPods: options.listPods,
+    onPrivateFailure({ registry, repository: asked, reference }, check) {
+      for (const repository of originalsOf(registry, asked))
+        void refusals?.failed(
+          { registry, repository, reference },
+          check,
+          isHeld({ registry, repository, reference }),
+        )
+    },
     health: upstream.health,
   })
   const served = new ServedPulls({ catalog, images, health: upstream.health })
@@ -140,6 +153,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       notes.storeChanged(change)
       failures.storeChanged(change)
       served.storeChanged(change)
+      access.storeChanged(change)
     },
     problems: () => [failures, hiding, withdrawn, outages.declarations].flatMap((part) => part.problems()),
     usedRegistries,

@@ -23,6 +23,8 @@ export interface RepositoryRules {
   readonly refusal: number
   /** Replaces the response to an admitted client's GET of a manifest, unless it has the valid secret. */
   readonly quota?: number
+  /** Responds 429 after the login, to every client or only to the valid secret. */
+  readonly limits?: 'all' | 'valid'
   readonly latencyMs?: number
   /** The first step that responds 503. */
   readonly failsAt?: 'challenge' | 'token' | 'content'
@@ -67,6 +69,7 @@ export async function startLoginRegistry(
       admits,
       refusal = 401,
       quota,
+      limits,
       failsAt,
       latencyMs = 0,
     } = rules.get(repository) ?? {}
@@ -86,6 +89,7 @@ export async function startLoginRegistry(
     const needsLogin = scheme === 'Bearer' || admits !== 'anyone'
     if (headers.authorization === undefined && needsLogin) return fail(401)
     if (failsAt === 'content') return fail(503)
+    if (limits === 'all' || limits === user) return fail(429)
     if (admits !== 'anyone' && admits !== user) return fail(refusal)
     if (quota && user !== 'valid' && method === 'GET' && kind === 'manifests') return fail(quota)
     const blob = content.get(`${repository} ${reference}`)

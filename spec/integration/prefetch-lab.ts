@@ -253,7 +253,16 @@ export async function startKubelets(
     }
   }
 
-  return runPod
+  /** Creates a container of a pod that the caller shows to the API server. Its UID is its name. */
+  async function startContainer(index: number, pod: { namespace: string; name: string }, image: string) {
+    const { connected, id } = kubelets[index] as (typeof kubelets)[number]
+    const labels = { 'io.kubernetes.pod.uid': pod.name, 'io.kubernetes.pod.namespace': pod.namespace }
+    await connected((cri) =>
+      cri.createContainer(id, pod.name, pod.name, { image, userSpecifiedImage: image }, labels),
+    )
+  }
+
+  return Object.assign(runPod, { startContainer })
 }
 
 export const withPrefetch = (config: object) => ({

@@ -1,6 +1,6 @@
 import type { ClusterHealthView, UpstreamView } from '../../lib/base/core/activity-view.ts'
 import { type Problem, problem } from '../../lib/base/core/problems.ts'
-import { obstacleOf } from '../../lib/mirror/access/namespace-access.ts'
+import { obstacleOf } from '../../lib/mirror/access/outage-decision.ts'
 import type { NodeLoad } from '../../lib/mirror/activity/load.ts'
 import { summarizeProblems } from '../../lib/mirror/activity/problem-reports.ts'
 import { diagnose } from '../../lib/mirror/tags/rules/pull-failure.ts'

@@ -77,6 +77,7 @@ export async function startSmallContainerd(dir: string): Promise<SmallContainerd
     stop: server.stop,
   }
   server.unary(protocol.version, () => ({ version: 'v2.3.0' }))
+  server.unary(protocol.server, () => ({}))
   server.unary(protocol.plugins, ({ filters }) => ({
     plugins: plugins.filter((one) => matches(one, filters)),
   }))

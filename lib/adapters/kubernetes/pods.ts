@@ -4,6 +4,7 @@ import { type ApiClient, getJson } from './api-client.ts'
 interface Container {
   readonly name: string
   readonly image?: string
+  readonly imagePullPolicy?: string
   readonly restartPolicy?: string
   readonly restartPolicyRules?: readonly object[]
 }
@@ -79,6 +80,8 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
         name: container.image ?? '',
         isAwaited: running === undefined && (terminated === undefined || isDue),
         ...(pullFailures.includes(waiting?.reason) && { hasFailed: true }),
+        ...(running && { isRunning: true }),
+        ...(container.imagePullPolicy === 'Always' && { isAlwaysPulled: true }),
       }
     })
   // Init containers run again in a new sandbox, as after a reboot.

@@ -36,6 +36,8 @@ import type { UpstreamEvents } from './upstream-events.ts'
 /** The most digests of a disputed tag that one probe verifies. */
 const maxDisputedDigests = 4
 const followUpMs = 1_000
+/** A router reports an unreachable host after three seconds, and containerd tries a digest twice. */
+const probeMs = 15_000
 const maxRegistries = 1_024
 
 /** A tag or a digest in a repository. */
@@ -118,6 +120,7 @@ export interface SilenceOptions {
 export class RegistryClient implements Disposable {
   readonly events: UpstreamEvents = new EventEmitter()
   readonly #lookUpHosts: HostsLookup
+  readonly #probe: EndpointProbe | undefined
   readonly #session = new AnonymousSession()
   readonly #endpoints: SilentEndpoints
   readonly #tagChecks: TagChecks
@@ -130,6 +133,7 @@ export class RegistryClient implements Disposable {
     const parts = { session: this.#session, endpoints: this.#endpoints, hostsOf, probe, clock }
     this.#tagChecks = new TagChecks(parts, this.events)
     this.#lookUpHosts = lookUpHosts
+    this.#probe = probe
   }
 
   /** The hosts that containerd tries for a reference, or for any tag if it is omitted. Undefined if they are unknown. */
@@ -285,6 +289,17 @@ export class RegistryClient implements Disposable {
   /** Like `checkTag`, but it waits for slow hosts, and shortens no pull's wait. */
   recheckTag(name: TagName): Promise<TagCheck> {
     return this.#tagChecks.recheck(name)
+  }
+
+  /** Probes every host through containerd, and returns whether none responds. Undefined if that is unknown. Never rejects. */
+  async failsForContainerd(name: TagName): Promise<boolean | undefined> {
+    const hosts = (await this.hostsOf(name.registry, name.tag).catch(() => undefined)) ?? []
+    const signal = AbortSignal.any([this.#endpoints.signal, AbortSignal.timeout(probeMs)])
+    const outcomes = await Promise.all(hosts.map((host) => this.#probe?.(name, host, signal) ?? 'unknown'))
+    if (outcomes.includes('responded') || outcomes.includes('page')) return false
+    // A host that takes longer may still respond. Its silence is established at the first entry.
+    if (signal.aborted) return false
+    return hosts.length === 0 || outcomes.includes('unknown') ? undefined : true
   }
 
   recheckEndpoints(): void {

@@ -60,7 +60,9 @@ export interface ConfigDocument {
   readonly excludeReferences?: readonly string[]
   readonly private?: string | readonly string[]
   readonly public?: Partial<
-    Pick<PublicConfig, 'imports' | 'repositories'> & { readonly duringOutage: boolean | 'namespaces' }
+    Pick<PublicConfig, 'imports' | 'repositories'> & {
+      readonly duringOutage: boolean | 'hosts' | 'namespaces'
+    }
   >
   readonly shareLatest?: boolean
   readonly retainLayers?: boolean

@@ -271,10 +271,10 @@ export const configJsonSchema: Schema = {
       ),
       duringOutage: {
         type: ['boolean', 'string'],
-        enum: [true, false, 'namespaces'],
+        enum: [true, false, 'hosts', 'namespaces'],
         description:
-          'Private images, while their registry is down: for any pod (true), or for the Kubernetes namespaces that have run them (namespaces)',
-        default: false,
+          'Private images, while their registry is down: for hosts without a kubelet (hosts), for the Kubernetes namespaces that have run them (namespaces), or for any pod (true)',
+        default: 'hosts',
         examples: ['namespaces'],
       },
     }),

@@ -54,6 +54,7 @@ export function toNodeConfig(
       ...document.public,
       duringOutage: document.public.duringOutage === true,
       ...(document.public.duringOutage === 'namespaces' && { outageNamespaces: true }),
+      ...(document.public.duringOutage === 'hosts' && { outageHosts: true }),
     },
     shareLatest: document.shareLatest,
     ...(document.retainLayers && { retainLayers: true }),

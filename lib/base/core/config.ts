@@ -132,6 +132,8 @@ export interface PublicConfig {
   readonly duringOutage: boolean
   /** `duringOutage: namespaces`: they serve one only to the namespaces that have run it. */
   readonly outageNamespaces?: true
+  /** `duringOutage: hosts`: they serve one only on hosts without a kubelet. */
+  readonly outageHosts?: true
 }
 
 /** The effective configuration: defaults filled in, durations in milliseconds, sizes in bytes, deep-frozen. */

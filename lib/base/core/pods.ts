@@ -6,6 +6,10 @@ interface ContainerImage {
   readonly isAwaited: boolean
   /** Its last pull has failed. */
   readonly hasFailed?: boolean
+  /** A container runs it. */
+  readonly isRunning?: boolean
+  /** Its policy is `Always`, so the container starts only after a successful pull. */
+  readonly isAlwaysPulled?: boolean
   /** The kubelet pulls it again at each sync of the running pod, as it does a volume with the policy `Always`. */
   readonly isRefreshed?: boolean
 }

@@ -14,8 +14,8 @@ export interface AccessPolicy {
   readonly publicRepositories: readonly string[]
   /** Any pod may pull an imported image. A list ignores this. */
   readonly sharesImports: boolean
-  /** The pods that get a private image while its registry is down. */
-  readonly outageAudience: 'none' | 'namespaces' | 'all'
+  /** The clients that get a private image while its registry is down. A list has no exception for `hosts`. */
+  readonly outageAudience: 'none' | 'hosts' | 'namespaces' | 'all'
 }
 
 /** One field for each such decision. */
@@ -50,7 +50,11 @@ export function resolveConfig(config: NodeConfig): ResolvedConfig {
 
 function accessOf({ private: names = [], public: exceptions }: NodeConfig): AccessPolicy {
   const { repositories = [], imports = false, duringOutage, outageNamespaces } = exceptions ?? {}
-  const limitedAudience = outageNamespaces ? 'namespaces' : 'none'
+  const limitedAudience = outageNamespaces
+    ? 'namespaces'
+    : exceptions?.outageHosts && names === 'auto'
+      ? 'hosts'
+      : 'none'
   return {
     mode: names === 'auto' ? 'credentials' : 'list',
     listed: names === 'auto' ? [] : names,
@@ -75,4 +79,5 @@ export const hasPrivateImages = ({ mode, listed }: AccessPolicy): boolean =>
   mode !== 'list' || listed.length > 0
 
 /** Whether `public.duringOutage` opens private images to any pod or to their namespaces. */
-export const hasOutageException = ({ outageAudience }: AccessPolicy): boolean => outageAudience !== 'none'
+export const hasOutageException = ({ outageAudience }: AccessPolicy): boolean =>
+  outageAudience === 'namespaces' || outageAudience === 'all'

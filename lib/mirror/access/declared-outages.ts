@@ -59,6 +59,11 @@ export class DeclaredOutages implements Service {
     await this.#options.file.settled()
   }
 
+  /** Whether a declaration could have any effect. */
+  get isEnabled(): boolean {
+    return this.#options.isEnabled()
+  }
+
   has(registry: string): boolean {
     const value = this.#latest(registry)
     return value % durations > 0 && this.#options.clock.wallMs() < endMsOf(value)
@@ -103,7 +108,7 @@ export class DeclaredOutages implements Service {
     return this.list().map(({ registry, until }) => ({
       ...problem(
         'OUTAGE_DECLARED',
-        `${registry} is declared down until ${until}: if a pull fails there, a namespace gets the private builds that it has run`,
+        `${registry} is declared down until ${until}: if a pull fails there, ${advice.either({ pod: 'a namespace gets the private builds that it has run', host: 'the cluster serves private images too' })}`,
         `once the registry works, run ${advice.command(`outage ${registry} --end`)}`,
       ),
       registry,

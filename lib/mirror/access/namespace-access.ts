@@ -1,12 +1,13 @@
-import { advice } from '../../base/core/advice.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
-import type { BlobName, MirrorEntry, Obstacle } from '../../base/core/lookup.ts'
-import { type ListPods, type PodFacts, type PodSandbox, userIdOf } from '../../base/core/pods.ts'
+import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
+import { type ListPods, type PodSandbox, userIdOf } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { within } from '../../base/system/within.ts'
 import type { OpenImages } from './open-images.ts'
-import type { ImageAccess } from './rules/image-access.ts'
+import { blockedBy, type NamespaceDecision, noPod, type OutageProof } from './outage-decision.ts'
+import type { RefusedPulls } from './refused-pulls.ts'
+import type { ImageAccess, ImageFacts } from './rules/image-access.ts'
 import { podsWithoutServerError } from './rules/pull-errors.ts'
 import {
   isRetry,
@@ -17,6 +18,7 @@ import {
   refreshingPods,
 } from './rules/pulling-pods.ts'
 import type { SilentRegistries } from './silent-registries.ts'
+import type { Suspensions } from './suspensions.ts'
 import { byDigest, type HeldImage } from './verdict.ts'
 
 export interface UseRecords {
@@ -28,6 +30,18 @@ export interface UseRecords {
   taggedMs(name: PulledName, digest: Digest): number | undefined
 }
 
+/** The facts for `public.duringOutage: hosts`. */
+export interface StandaloneFacts {
+  /** Whether the setting applies, and this node has no kubelet now. Never rejects. */
+  check(): Promise<boolean>
+  /** Like `check`, from the last result. */
+  wasFound(): boolean
+  /** The builds that the cluster holds under a name. */
+  held(name: PulledName): readonly Digest[]
+  /** The one that the cluster would serve if the image were public. Never rejects. */
+  choose(name: PulledName): Promise<Digest | undefined>
+}
+
 export interface NamespaceAccessOptions {
   readonly images: Pick<OpenImages, 'accessOf'>
   readonly records: UseRecords
@@ -35,6 +49,14 @@ export interface NamespaceAccessOptions {
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
   readonly silence: Pick<SilentRegistries, 'find' | 'isDown'>
   readonly isDeclared: (registry: string) => boolean
+  readonly hasNoEndpoint: (registry: string) => boolean
+  readonly hasNeverResponded: (registry: string) => boolean
+  /** Whether containerd fails at every host without any credentials. Undefined if it cannot be probed. Never rejects. */
+  readonly failsForContainerd: (name: PulledName) => Promise<boolean | undefined>
+  readonly standalone: StandaloneFacts
+  readonly suspensions: Pick<Suspensions, 'has'>
+  /** Undefined outside a pod. */
+  readonly refusals: Pick<RefusedPulls, 'began' | 'ended' | 'observe'> | undefined
   /** The URL of the manifest at the registry's last host. Never rejects. */
   readonly manifestUrl: (name: PulledName) => Promise<URL | undefined>
   /** Undefined outside a pod. */
@@ -47,92 +69,13 @@ export interface NamespaceAccessOptions {
 /** See `pullingPods`. With `isRefresh`, no pod waits, and `waiting` has the running pods that repeat the pull. */
 type Pullers = ReturnType<typeof pullingPods> & { readonly isRefresh?: true }
 
-/**
- * How Starling knows that a registry is down:
- *
- * - `confirmed`: it fails for this node and its peers.
- * - `reported`: the status of each waiting pod has its server error.
- * - `page`: it sends a page in place of the manifest, to Starling and to containerd.
- * - `declared`: an operator has declared the outage.
- */
-export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared'
+const factsOf = (proof: OutageProof): Pick<ImageFacts, 'isOutageProven' | 'failsForContainerd'> =>
+  proof === 'confirmed' ? { failsForContainerd: true } : { isOutageProven: true }
 
 /**
- * - `served`: the pull gets `digest`.
- * - `unproven`: it would, if the registry were known to be down.
- * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
- * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
- * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
- * - `no-pod`: no pod waits for a build that it has run, and that a node can serve. `lacks` is set if a pod does wait.
+ * Gathers the facts for `public.duringOutage: namespaces` and `hosts`, and chooses the build. `imageAccess` decides. A request has
+ * no `entry` if hosts.toml lists the mirror only once.
  */
-export type NamespaceDecision =
-  | {
-      readonly state: 'served'
-      readonly digest: Digest
-      readonly proof: OutageProof
-      readonly namespaces: string[]
-    }
-  | { readonly state: Blocking; readonly pod: string }
-  | { readonly state: 'unproven' }
-  | { readonly state: 'no-pod'; readonly lacks?: 'record' | 'build' }
-
-type Blocking = 'no-record' | 'other-build' | 'not-failing'
-
-const noPod = { state: 'no-pod' } as const
-const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
-  state,
-  pod: `${namespace}/${name}`,
-})
-
-/** Why the cluster has not served a pull. Undefined if it has, or if no waiting pod is known. */
-export function obstacleOf({ registry }: PulledName, decision: NamespaceDecision): Obstacle | undefined {
-  const declare = `run ${advice.plugin(`outage ${registry}`)}, which also admits revoked secrets`
-  const blocks = (pod: string, because: string) => ({
-    reason: `the pod ${pod} blocks it in an outage, because ${because}`,
-    fix: 'delete that pod',
-    ifBroken: `delete the pod ${pod}, which blocks it`,
-  })
-  switch (decision.state) {
-    case 'no-record':
-      return blocks(decision.pod, 'it has no record for the repository')
-    case 'other-build':
-      return blocks(decision.pod, 'no node serves its older build')
-    case 'not-failing':
-      return {
-        reason: `the pod ${decision.pod} blocks it, because its status has no server error`,
-        fix: `check that pod's secret, or if the registry is broken, ${declare}`,
-        ifBroken: declare,
-      }
-    case 'unproven':
-      return {
-        reason: 'the image is private, and the outage is not confirmed',
-        fix: `check the pod's events for a refused secret; otherwise, if the registry is broken, ${declare}`,
-        ifBroken: declare,
-      }
-    case 'no-pod':
-      if (decision.lacks === 'build')
-        return {
-          reason: 'no node has all layers of the build that the namespace has run',
-          fix: `wait for the registry, or roll back to an image that ${advice.plugin('images')} lists as available offline`,
-        }
-      return (
-        decision.lacks && {
-          reason: "the pod's namespace has never run this private image with that pull secret",
-          fix: 'wait for the registry, or start the pod in a namespace that has run the image',
-        }
-      )
-    default:
-      return undefined
-  }
-}
-
-/** The operator's next step for a waiting pod that has a record. */
-export function adviceOn(name: PulledName, decision: NamespaceDecision): string | undefined {
-  const obstacle = decision.state === 'no-pod' ? undefined : obstacleOf(name, decision)
-  return obstacle && ('pod' in decision ? `${obstacle.reason}; ${obstacle.fix}` : obstacle.fix)
-}
-
-/** Gathers the facts for `public.duringOutage: namespaces`, and chooses the build. `imageAccess` decides. */
 export class NamespaceAccess {
   readonly #options: NamespaceAccessOptions
 
@@ -140,22 +83,30 @@ export class NamespaceAccess {
     this.#options = options
   }
 
-  /** Predicts a pull in an outage, by a pod like one that has run the image. Never waits. */
+  /** Predicts a pull in an outage, on a standalone host or by a pod like one that has run the image. Never waits. */
   inOutage(image: HeldImage): ImageAccess {
-    const { images, records, listPods } = this.#options
+    const { images, records, listPods, standalone, hasNoEndpoint, hasNeverResponded } = this.#options
     const forAny = images.accessOf(image, 'down')
     // Without containerd's CA or proxy, Starling cannot confirm every kind of outage.
-    const isSettled = forAny.isOpen || forAny.reason === 'unverified' || listPods === undefined
-    return isSettled ? forAny : images.accessOf(image, 'down', { podRecords: [records.hasRun(image)] })
+    if (forAny.isOpen || (forAny.reason === 'unverified' && !hasNeverResponded(image.registry))) return forAny
+    return images.accessOf(image, 'down', {
+      ...(listPods ? { podRecords: [records.hasRun(image)] } : { hasNoKubelet: standalone.wasFound() }),
+      isOutageProven: hasNoEndpoint(image.registry),
+      failsForContainerd: true,
+    })
   }
 
   /** Like `decide`, for a pull that the registry would otherwise have to authorize. */
-  async authorize(name: PulledName, entry: MirrorEntry): Promise<NamespaceDecision> {
-    const { log } = this.#options
+  async authorize(name: PulledName, entry: MirrorEntry | undefined): Promise<NamespaceDecision> {
+    const { refusals, log } = this.#options
+    if (entry === 'first') void refusals?.began(name)
+    else refusals?.ended(name)
     const decision = await this.decide(name, entry, { isPull: true })
-    if (decision.state === 'served')
-      log.warn({ ...decision, ...name }, 'a private image is served to its namespaces: its registry is down')
-    else if ('pod' in decision)
+    if (decision.state === 'served') {
+      refusals?.ended(name)
+      const audience = decision.namespaces.length > 0 ? 'to its namespaces' : 'on a host without a kubelet'
+      log.warn({ ...decision, ...name }, `a private image is served ${audience}: its registry is down`)
+    } else if ('pod' in decision)
       log.info({ ...decision, ...name }, 'a pod blocks a private image in an outage')
     return decision
   }
@@ -164,23 +115,74 @@ export class NamespaceAccess {
    * Never rejects.
    * @param entry `second` means that containerd has just failed at the registry
    */
-  async decide(name: PulledName, entry: MirrorEntry, { isPull = false } = {}): Promise<NamespaceDecision> {
-    const { images, records, listPods, silence, isDeclared } = this.#options
-    const builds = listPods === undefined ? [] : records.buildsIn(name)
+  async decide(
+    name: PulledName,
+    entry: MirrorEntry | undefined,
+    { isPull = false } = {},
+  ): Promise<NamespaceDecision> {
+    const { listPods, hasNoEndpoint } = this.#options
+    if (entry === undefined && !hasNoEndpoint(name.registry)) return noPod
+    return listPods ? this.#decideForPods(name, entry, isPull) : this.#decideForHost(name, entry, isPull)
+  }
+
+  /** Every client of such a host is root, who can read any image of the cluster anyway. */
+  async #decideForHost(
+    name: PulledName,
+    entry: MirrorEntry | undefined,
+    isPull: boolean,
+  ): Promise<NamespaceDecision> {
+    const { images, standalone, isDeclared } = this.#options
+    const [any] = standalone.held(name)
+    if (any === undefined || !(await standalone.check())) return noPod
+    const held = { digest: any, ...name }
+    const early =
+      entry === 'second' && isDeclared(name.registry) ? 'declared' : await this.#earlyProof(held, entry)
+    // A host that cannot be probed, as with Docker, has no pod from which a wrong guess would have to hide the image.
+    const proof = early ?? (entry === 'second' ? await this.#confirm(held, isPull, true) : undefined)
+    if (proof === undefined) return noPod
+    // A kubelet may have started during the wait for the proof.
+    const [digest, hasNoKubelet] = await Promise.all([standalone.choose(name), standalone.check()])
+    return digest && images.accessOf({ digest, ...name }, 'down', { hasNoKubelet, ...factsOf(proof) }).isOpen
+      ? { state: 'served', digest, proof, namespaces: [] }
+      : noPod
+  }
+
+  /** The proofs that need no failure of containerd. */
+  async #earlyProof(image: HeldImage, entry: MirrorEntry | undefined): Promise<OutageProof | undefined> {
+    if (entry === undefined) return 'no-endpoint'
+    const found = entry === 'first' ? await this.#options.silence.find(image) : undefined
+    return found === 'silent' ? 'confirmed' : found
+  }
+
+  /**
+   * If a registry has never responded to Starling, only containerd may have a route to it, and may just have been refused. A probe
+   * tells that from an air gap.
+   * @param ifUnprobed the result of a probe that is impossible
+   */
+  async #confirm(image: HeldImage, isPull: boolean, ifUnprobed = false): Promise<'confirmed' | undefined> {
+    const { silence, hasNeverResponded, failsForContainerd } = this.#options
+    if (!(await silence.isDown(image, isPull))) return undefined
+    const isDown = !hasNeverResponded(image.registry) || ((await failsForContainerd(image)) ?? ifUnprobed)
+    return isDown ? 'confirmed' : undefined
+  }
+
+  async #decideForPods(
+    name: PulledName,
+    entry: MirrorEntry | undefined,
+    isPull: boolean,
+  ): Promise<NamespaceDecision> {
+    const { images, records, suspensions, isDeclared, hasNoEndpoint, hasNeverResponded } = this.#options
+    const builds = records.buildsIn(name)
     const isNamed = (digest: Digest) =>
       digest === name.reference || records.taggedMs(name, digest) !== undefined
     const any = builds.find((digest) => isNamed(digest) && records.hasRun({ digest, ...name }))
     if (any === undefined) return noPod
 
     // The registry gets the first attempt of every pull, so a working one decides despite a declaration.
-    let proof: OutageProof | undefined
     const listed = isDeclared(name.registry) ? await this.#pods(name) : undefined
-    if (listed && (entry === 'second' || isRetry(listed.waiting, name))) proof = 'declared'
-    else if (entry === 'first') {
-      const found = await silence.find({ digest: any, ...name })
-      if (found === undefined) return { state: 'unproven' }
-      proof = found === 'silent' ? 'confirmed' : found
-    }
+    const applies = listed && (entry !== 'first' || isRetry(listed.waiting, name))
+    let proof = applies ? 'declared' : await this.#earlyProof({ digest: any, ...name }, entry)
+    if (proof === undefined && entry === 'first') return { state: 'unproven' }
 
     const { naming, waiting, isRefresh } = listed ?? (await this.#pods(name))
     const users = [...Map.groupBy(naming, userIdOf)].map(([id, pods]) => {
@@ -193,8 +195,11 @@ export class NamespaceAccess {
       users.map(({ wanted }) => wanted),
     )
     if (digest === undefined && waiting.length === 0) return noPod
-    if (digest === undefined)
-      return { state: 'no-pod', lacks: users.some(({ wanted }) => wanted.length > 0) ? 'build' : 'record' }
+    if (digest === undefined) {
+      const lacks = users.some(({ wanted }) => wanted.length > 0) ? 'build' : 'record'
+      const isAirGapped = hasNeverResponded(name.registry) || hasNoEndpoint(name.registry)
+      return { state: 'no-pod', lacks, ...(isAirGapped && { isAirGapped }) }
+    }
     // No container depends on a refresh, so it justifies no build that a namespace has not run.
     if (isRefresh && !users.every(({ ran }) => ran.includes(digest))) return noPod
     // A public build in the same repository needed no credentials.
@@ -209,8 +214,10 @@ export class NamespaceAccess {
     const url = proof === undefined ? await this.#options.manifestUrl(name) : undefined
     const others = url && podsWithoutServerError(waiting, name, url)
     if (others?.length === 0) proof = 'reported'
-    proof ??= (await silence.isDown(image, isPull)) ? 'confirmed' : undefined
-    if (proof && images.accessOf(image, 'down', { podRecords, isOutageProven: proof !== 'confirmed' }).isOpen)
+    proof ??= await this.#confirm(image, isPull)
+    const suspended = waiting.find((pod) => suspensions.has({ ...name, userId: userIdOf(pod) }))
+    if (proof && suspended && !isDeclared(name.registry)) return blockedBy('suspended', suspended)
+    if (proof && images.accessOf(image, 'down', { podRecords, ...factsOf(proof) }).isOpen)
       return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
     return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }
   }
@@ -250,8 +257,9 @@ export class NamespaceAccess {
   }
 
   async #listPullers(name: PulledName): Promise<Pullers> {
-    const { listPods, listSandboxes } = this.#options
+    const { listPods, listSandboxes, refusals } = this.#options
     const all = (await listPods?.()) ?? []
+    refusals?.observe(all)
     const { naming, waiting } = pullingPods(all, name)
     const refreshing = waiting.length === 0 ? refreshingPods(naming, name) : []
     return refreshing.length === 0 || mayHidePull(await listSandboxes(), all, naming)

@@ -82,7 +82,7 @@ export class OpenImages {
   accessOf(
     image: HeldImage,
     registryState?: RegistryState,
-    pods?: Pick<ImageFacts, 'podRecords' | 'isOutageProven'>,
+    pods?: Pick<ImageFacts, 'podRecords' | 'hasNoKubelet' | 'isOutageProven' | 'failsForContainerd'>,
   ): ImageAccess {
     const { evidence, grants, settings } = this.#options
     const { registry } = image

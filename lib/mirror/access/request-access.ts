@@ -19,6 +19,8 @@ export interface RequestAccessOptions extends ManifestStore {
   >
   /** Whether a live node has imported the image under this repository, or this node is importing it. */
   readonly isImport: (image: BlobName) => boolean
+  /** See `UnverifiedRegistries.isAirGapped`. */
+  readonly isAirGapped?: (registry: string) => boolean
 }
 
 /**
@@ -136,7 +138,9 @@ export class RequestAccess {
     const manifests = this.#manifests
     const { labelled, heldIn, roles, requestedFrom } = catalog.localOrigin(registry, digest)
     // A name alone confers nothing: root may tag a private image, and an index may list another repository's manifest.
-    const owned = heldIn.filter((image) => image.isSource || isImport(image))
+    // In an air gap, no registry can authorize a forged manifest, and a name is the only way to move an image to another repository.
+    const isAirGapped = this.#options.isAirGapped?.(registry) === true
+    const owned = heldIn.filter((image) => image.isSource || isAirGapped || isImport(image))
     // A spool narrows the audience, but cannot vouch for a download of unknown source.
     const sources =
       spooledFrom && (requestedFrom.length > 0 || !this.guards(registry))

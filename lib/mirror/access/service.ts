@@ -148,6 +148,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
         const [repository = manifest.repository] = options.originalsOf(manifest.registry, manifest.repository)
         return checkPull({ ...manifest, repository }, { endpoints, images, evidence, grants })
       },
+      isAirGapped: (registry) => images.unverified.isAirGapped(registry),
       isImport: (image) => grants.of(image).importProof !== undefined || grants.isStaged(image),
     }),
     classify,

@@ -20,6 +20,8 @@ export interface UnverifiedRegistry {
   readonly problem: string | undefined
   /** Containerd has completed a pull that the registry had to authorize, so the registry is not down. */
   readonly isUpForContainerd: boolean
+  /** See `UnverifiedRegistries.isAirGapped`. */
+  readonly isAirGapped?: true
 }
 
 /** The registries whose images count as private because Starling gets no verdict from them. */
@@ -48,6 +50,17 @@ export class UnverifiedRegistries {
     return this.#evidence.upForContainerd.has(registry)
   }
 
+  hasNeverResponded(registry: string): boolean {
+    return !this.#evidence.wasReached(registry)
+  }
+
+  /** Whether Starling has tried the registry, and no sign of it has ever been seen, as in an air gap that began before the installation. */
+  isAirGapped(registry: string): boolean {
+    return (
+      this.#entries.has(registry) && this.hasNeverResponded(registry) && !this.isUpForContainerd(registry)
+    )
+  }
+
   /** Sorted by name. */
   list(): UnverifiedRegistry[] {
     return this.#current()
@@ -55,6 +68,7 @@ export class UnverifiedRegistries {
         registry: image.registry,
         problem,
         isUpForContainerd: this.isUpForContainerd(image.registry),
+        ...(this.isAirGapped(image.registry) && { isAirGapped: true as const }),
       }))
       .sort((a, b) => (a.registry < b.registry ? -1 : 1))
   }

@@ -33,6 +33,8 @@ export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>,
   readonly repositoryOf: (name: ManifestName) => RepositoryFacts
   /** Undefined unless Starling may list pods. */
   readonly listPods: ListPods | undefined
+  /** Observes each name that has failed because only its registry can authorize it. */
+  readonly onPrivateFailure?: (name: ManifestName, check: TagCheck) => void
   readonly health: Pick<RegistryHealth, 'list'>
   readonly filter: Pick<OfferFilter, 'excludes'>
   readonly clock: Clock
@@ -104,6 +106,7 @@ export class FailedPulls {
     const isHeld = this.#options.isHeld(name)
     const facts = { step: 'name', registry, check, isHeld, isPrivate: miss === 'private', obstacle } as const
     this.#add(name, { cause, facts })
+    if (facts.isPrivate) this.#options.onPrivateFailure?.(name, check)
     return { cause, isMissing: check.state === 'missing' }
   }
 

@@ -11,7 +11,8 @@ import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { formatReference, type OfferFilter, type Reference } from '../../base/core/reference.ts'
 import type { TagRules } from '../../base/core/settings.ts'
 import { within } from '../../base/system/within.ts'
-import { type NamespaceAccess, obstacleOf } from '../access/namespace-access.ts'
+import type { NamespaceAccess } from '../access/namespace-access.ts'
+import { obstacleOf } from '../access/outage-decision.ts'
 import type { RequestAccess } from '../access/request-access.ts'
 import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
@@ -120,7 +121,7 @@ export function createReferences(options: ReferencesOptions) {
         const declined = await decline()
         if (declined === undefined) return undefined
         const { digest, obstacle } = declined.miss === 'private' ? await forNamespaces(registry, query) : {}
-        const detail = `${registry} is down, and the pod's namespace has run this build`
+        const detail = `${registry} is down, and public.duringOutage admits this pull`
         granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
         const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
         if (current !== undefined) resolver.record(current.name, entry, decision)
@@ -142,11 +143,11 @@ export function createReferences(options: ReferencesOptions) {
   /** The build that a private pull gets in an outage, or else any known obstacle. */
   async function forNamespaces(
     registry: string,
-    { target, entry }: LookupQuery,
+    { target, entry, anonymous }: LookupQuery,
   ): Promise<{ digest?: Digest; obstacle?: Obstacle | undefined }> {
     const { namespaces } = options.tags
     const repository = soleOriginal(registry, target.repository)
-    if (!namespaces || entry === undefined || repository === undefined) return {}
+    if (!namespaces || anonymous || repository === undefined) return {}
     const tag = target.kind === 'tag' ? target.tag : undefined
     if (filter.excludes(registry, repository, tag) || isBypassed(registry, target.repository, tag)) return {}
     const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }

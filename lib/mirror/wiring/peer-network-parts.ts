@@ -20,6 +20,7 @@ import type { CloneGuard } from '../../cluster/peers/clone-guard.ts'
 import type { DeclaredOutages } from '../access/declared-outages.ts'
 import type { NamespaceAccess } from '../access/namespace-access.ts'
 import type { ImageAccessService } from '../access/service.ts'
+import type { Suspensions } from '../access/suspensions.ts'
 import type { LoadNetwork } from '../activity/cluster-load.ts'
 import type { FlightMemory } from '../flights/options.ts'
 import type { FlightsService } from '../flights/service.ts'
@@ -73,6 +74,7 @@ export interface NodeTags extends TagServices {
   readonly notes: TagNotes
   readonly namespaces: NamespaceAccess
   readonly declarations: DeclaredOutages
+  readonly suspensions: Suspensions
   readonly hints: Service
   storeChanged(change: StoreChange): void
   problems(): Problem[]

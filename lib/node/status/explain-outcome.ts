@@ -13,6 +13,7 @@ export interface Authorization {
    * The registry's response to an anonymous request. `downgraded`: it leads from HTTPS to HTTP. `not-requested`: the image is an
    * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
    * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
+   * `suspended`: it is down, but has last refused that pod's secrets. `standalone-host`: it is down, and this node has no kubelet.
    */
   readonly response:
     | 'served'
@@ -20,6 +21,8 @@ export interface Authorization {
     | 'missing'
     | 'down'
     | 'namespaces'
+    | 'standalone-host'
+    | 'suspended'
     | 'blocked'
     | 'waiting'
     | 'downgraded'
@@ -153,6 +156,16 @@ function authorizedPlan(
         ? { outcome: 'credentials-required', verdict, ...(fix && { fix }) }
         : plan
     }
+    case 'standalone-host':
+      return plan.outcome === 'cluster'
+        ? { outcome: 'cluster', verdict: `${registry} is down, so ${plan.verdict} without its authorization` }
+        : plan
+    case 'suspended':
+      return {
+        outcome: 'fails',
+        verdict: `${registry} is down, and has last refused the waiting pod's secrets`,
+        fix,
+      }
     case 'blocked':
       return {
         outcome: 'fails',

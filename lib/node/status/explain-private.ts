@@ -8,7 +8,7 @@ import { type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { within } from '../../base/system/within.ts'
-import { adviceOn, type OutageProof } from '../../mirror/access/namespace-access.ts'
+import { adviceOn, type OutageProof } from '../../mirror/access/outage-decision.ts'
 import type { ImageReason } from '../../mirror/access/rules/image-access.ts'
 import type { Authorization } from './explain-outcome.ts'
 import { type Step, stepsOf } from './explain-step.ts'
@@ -61,6 +61,7 @@ const proofs: Readonly<Record<OutageProof, string>> = {
   reported: 'their status has a server error of the registry',
   page: 'the registry sends a web page',
   declared: 'the registry is declared down',
+  'no-endpoint': 'containerd has no endpoint for the registry',
 }
 
 const noResponse: ImageProbe = {
@@ -117,6 +118,12 @@ export async function explainPrivate(
     authorization: { response, isHeld, fix, hasEmbeddedMirror },
   })
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))
+  const inOutage =
+    held !== null && isDigest(held) ? tags.namespaces.inOutage({ ...name, digest: held }) : undefined
+  if (isAlone && inOutage?.reason === 'standalone-host')
+    return result('warning', `this host has no kubelet, and ${proofs['no-endpoint']}`, 'standalone-host')
+  if (isAlone && inOutage?.reason === 'namespaces')
+    return result('warning', proofs['no-endpoint'], 'namespaces', `for other pods, ${publishingFix(name)}`)
   if (isAlone)
     return result('bad', who, 'unknown', `configure an endpoint for the registry, or ${publishingFix(name)}`)
   const isDown = upstream.unreachable().some((known) => known.registry === registry)
@@ -130,6 +137,12 @@ export async function explainPrivate(
   const waiting = await deciding
   const isDeclared = tags.declarations.has(registry)
   const isFailing = isDown || isDeclared || probe?.cause === 'down'
+  if (waiting?.state === 'served' && waiting.namespaces.length === 0) {
+    const text = `this host has no kubelet, so it gets ${waiting.digest}: ${proofs[waiting.proof]}`
+    return { ...result('warning', text, 'standalone-host'), outage: probe?.problem }
+  }
+  if (waiting?.state === 'suspended')
+    return { ...result('bad', who, 'suspended', adviceOn(name, waiting)), outage: probe?.problem }
   if (waiting?.state === 'served') {
     const text = `the waiting pods of ${someOf(waiting.namespaces, 3)} get ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'namespaces'), outage: probe?.problem }
@@ -141,19 +154,16 @@ export async function explainPrivate(
   if (isBlocked || (waiting?.state === 'unproven' && (!isFailing || probe === noResponse)))
     return result('warning', who, 'waiting', adviceOn(name, waiting))
   if (isFailing) {
-    const isForNamespaces =
-      hasSecondEntry &&
-      held !== null &&
-      isDigest(held) &&
-      tags.namespaces.inOutage({ ...name, digest: held }).reason === 'namespaces'
-    const advice = waiting && adviceOn(name, waiting)
-    if (isForNamespaces) {
-      const step = result(
-        'warning',
-        'it is private, and public.duringOutage is namespaces',
-        'namespaces',
-        advice,
-      )
+    if (hasSecondEntry && inOutage?.reason === 'namespaces') {
+      const except =
+        tags.suspensions.hasAny(name) && !isDeclared
+          ? '; it excludes those whose last pull the registry refused'
+          : ''
+      const others = imageAccess.images.unverified.hasNeverResponded(registry)
+        ? `for other pods, ${publishingFix(name)}`
+        : undefined
+      const text = `it is private, and public.duringOutage is namespaces${except}`
+      const step = result('warning', text, 'namespaces', (waiting && adviceOn(name, waiting)) ?? others)
       return { ...step, outage: probe?.problem }
     }
     if (isDown || probe?.cause === 'down')

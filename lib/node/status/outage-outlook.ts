@@ -39,6 +39,7 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   'public-import': 'it was imported, and public.imports is true',
   'public-during-outage': 'it is private, and public.duringOutage is set',
   namespaces: 'it is private, and available to the namespaces that have run it',
+  'standalone-host': 'it is private, and this host has no kubelet',
   'air-gapped': 'its registry counts as air-gapped',
   private: 'it is private, or deleted from the registry; see public.repositories and public.duringOutage',
   get 'import-not-shared'() {
@@ -177,13 +178,15 @@ const isExamined = ({ kept, running }: ImageView, total: number) => !isLongList(
 const hasSecondEntry = ({ registry }: HeldImage, { settings }: OutlookSources) =>
   settings.current().access?.hasSecondEntry?.(registry) === true
 
-/** Only the second entry serves an image to its namespaces. */
+/** While the registry has an endpoint, only the second entry serves a private image. */
 function accessInOutage(
   image: HeldImage,
-  { imageAccess: { images }, tags: { namespaces } }: PeerNetwork,
+  { imageAccess: { images, settings }, tags: { namespaces } }: PeerNetwork,
   sources: OutlookSources,
 ) {
-  return hasSecondEntry(image, sources) ? namespaces.inOutage(image) : images.accessOf(image, 'down')
+  return hasSecondEntry(image, sources) || settings().hasNoUpstream?.(image.registry)
+    ? namespaces.inOutage(image)
+    : images.accessOf(image, 'down')
 }
 
 function isHeld(

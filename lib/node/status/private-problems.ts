@@ -1,6 +1,7 @@
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import { findLikelyTypo, hashPrivate } from '../../base/config/private-names.ts'
 import type { UpstreamView } from '../../base/core/activity-view.ts'
+import { advice } from '../../base/core/advice.ts'
 import { type CatalogService, isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
@@ -57,13 +58,20 @@ function unverifiedProblems(unverified: Unverified, upstreams: readonly Upstream
     const isDown = upstreams.some((view) => view.registry === registry && view.failsForContainerd)
     return isDown && !isUpForContainerd ? 'down' : 'others'
   })
-  const inOutage = down.map(({ registry }) => {
+  const inOutage = down.map(({ registry, isAirGapped }) => {
     const finding = `cannot determine which images of ${registry} are public while it is down`
-    const { reason, problem } = found('unverified-registry', finding, 'wait for the registry')
+    const { reason, problem } = found(
+      'unverified-registry',
+      finding,
+      isAirGapped ? airGapFix(registry) : 'wait for the registry',
+    )
     return { reason, problem: { ...problem, registry } }
   })
   return [...obstructedProblems(others, upstreams), ...inOutage]
 }
+
+const airGapFix = (registry: string) =>
+  `in an air gap, ${advice.publish(registry)}, which makes all its images public to every pod`
 
 function obstructedProblems(unverified: Unverified, upstreams: readonly UpstreamView[]): Misconfiguration[] {
   const example = unverified.find(({ isUpForContainerd }) => isUpForContainerd) ?? unverified[0]
@@ -82,7 +90,8 @@ function obstructedProblems(unverified: Unverified, upstreams: readonly Upstream
     return [
       found('unverified-registry', finding, 'wait for the next attempt, because the registry responds now'),
     ]
-  return [found('unverified-registry', finding, `${condition} ${fix}`)]
+  const otherwise = example.isAirGapped ? `; ${airGapFix(example.registry)}` : ''
+  return [found('unverified-registry', finding, `${condition} ${fix}${otherwise}`)]
 }
 
 /**

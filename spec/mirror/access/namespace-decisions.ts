@@ -45,7 +45,12 @@ export interface Situation {
   readonly facts?: ImageFacts
   /** The builds that each namespace has run. */
   readonly ran?: Readonly<Record<string, readonly Digest[]>>
-  readonly entry?: MirrorEntry
+  readonly entry?: MirrorEntry | 'only'
+  readonly hasNoEndpoint?: boolean
+  readonly failsForContainerd?: boolean
+  readonly suspended?: readonly string[]
+  /** Outside a pod: the result of each check for a kubelet. */
+  readonly kubeletChecks?: ('none' | 'found')[]
   readonly reference?: string
   readonly isDeclared?: boolean
   readonly silence?: 'silent' | 'page'
@@ -87,14 +92,25 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     newestOf: async (_, builds) =>
       tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
     silence: { find: async () => situation.silence, isDown: async () => isDown },
+    hasNoEndpoint: () => situation.hasNoEndpoint === true,
+    hasNeverResponded: () => facts?.hasNeverResponded === true,
+    failsForContainerd: async () => situation.failsForContainerd,
+    standalone: {
+      check: async () => situation.kubeletChecks?.shift() === 'none',
+      wasFound: () => false,
+      held: () => [digest],
+      choose: async () => digest,
+    },
+    suspensions: { has: ({ userId }) => situation.suspended?.map(idOf).includes(userId) === true },
+    refusals: undefined,
     isDeclared: () => situation.isDeclared === true,
     manifestUrl: async () => new URL(manifestUrl),
-    listPods: listing(() => pods),
+    listPods: situation.kubeletChecks ? undefined : listing(() => pods),
     listSandboxes: async () => situation.sandboxes ?? assert.fail(),
     log: recordingLog(),
   }).authorize(
     { registry: held.registry, repository: held.repository, reference },
-    situation.entry ?? 'second',
+    situation.entry === 'only' ? undefined : (situation.entry ?? 'second'),
   )
 }
 

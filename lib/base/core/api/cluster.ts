@@ -97,6 +97,7 @@ export const image = object(
           'tag-disputed',
           'incomplete',
           'namespaces',
+          'standalone-host',
         ),
         /** The reason, and any setting that changes it, in one line. */
         detail: text,

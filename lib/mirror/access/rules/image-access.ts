@@ -35,6 +35,10 @@ export interface ImageFacts {
   readonly isUpForContainerd?: boolean
   /** For each pod that may be pulling: whether its namespace has run the repository with the same pull secrets. */
   readonly podRecords?: readonly boolean[] | undefined
+  /** The pulling node is known to have no kubelet, so its clients are root. */
+  readonly hasNoKubelet?: boolean
+  /** Containerd fails at the registry even without credentials. It matters only if the registry has never responded to Starling. */
+  readonly failsForContainerd?: boolean
   /** Containerd's own result or an operator establishes the outage, so Starling's view of the registry does not matter. */
   readonly isOutageProven?: boolean
   /** Absent if the registry has responded, or was not queried for this decision. */
@@ -49,13 +53,14 @@ export type ImageReason =
   | 'air-gapped'
   | 'public-during-outage'
   | 'namespaces'
+  | 'standalone-host'
   | 'private'
   | 'import-not-shared'
   | 'unverified'
   | 'hosts-unknown'
 
 export interface ImageAccess {
-  /** Any pod may pull the image, or with the reason `namespaces` those of `podRecords`. Otherwise the registry must authorize the pull. */
+  /** Any pod may pull the image, or with the reasons `namespaces` and `standalone-host` the clients in the facts. Otherwise the registry must authorize the pull. */
   readonly isOpen: boolean
   readonly reason: ImageReason
 }
@@ -77,16 +82,24 @@ export function imageAccess(
   facts: ImageFacts = {},
 ): ImageAccess {
   const access = forAnyPod(settings, name, facts)
-  return !access.isOpen && settings.outageAudience === 'namespaces' && isRunByNamespaces(facts)
-    ? open('namespaces')
-    : access
+  return access.isOpen || !isOutage(facts) ? access : (forKnownClients(settings, facts) ?? access)
+}
+
+/** The clients that may have a private image while its registry cannot authorize them. */
+function forKnownClients(
+  { outageAudience }: AccessSettings,
+  { podRecords = [], hasNoKubelet }: ImageFacts,
+): ImageAccess | undefined {
+  if (outageAudience === 'hosts' && hasNoKubelet) return open('standalone-host')
+  const isRun = podRecords.length > 0 && podRecords.every(Boolean)
+  return outageAudience === 'namespaces' && isRun ? open('namespaces') : undefined
 }
 
 /** A registry that only Starling cannot reach may have refused the pod's secret. */
-function isRunByNamespaces(facts: ImageFacts): boolean {
-  const { podRecords = [], registryState, hosts, hasNeverResponded = true, isUpForContainerd } = facts
-  const isOutage = registryState === 'down' && hosts === undefined && !hasNeverResponded && !isUpForContainerd
-  return (isOutage || facts.isOutageProven === true) && podRecords.length > 0 && podRecords.every(Boolean)
+function isOutage(facts: ImageFacts): boolean {
+  const { registryState, hosts, hasNeverResponded = true, failsForContainerd, isUpForContainerd } = facts
+  const isDown = registryState === 'down' && hosts === undefined && !isUpForContainerd
+  return facts.isOutageProven === true || (isDown && (!hasNeverResponded || failsForContainerd === true))
 }
 
 function forAnyPod(

@@ -1,4 +1,4 @@
-// Reads containerd's error from a pod's status. It is the only sign of a registry that fails after it has accepted the pod's secret.
+// Reads containerd's error from a pod's status. It is the only sign of the registry's response to the pod's secret.
 
 import { type PodFacts, userIdOf } from '../../../base/core/pods.ts'
 import { isSameName, mentions, type PulledName } from './pulling-pods.ts'
@@ -48,4 +48,22 @@ export function podsWithoutServerError(
     failing.includes(pod) ||
     (users.has(userIdOf(pod)) && !pod.pullErrors.some((text) => mentions(text, name)))
   return failing.length === 0 ? undefined : waiting.filter((pod) => !isCovered(pod))
+}
+
+/**
+ * The registry's response to a pod's last pull, if the pod's status shows it:
+ *
+ * - `refusal`: it has refused the credentials.
+ * - `failure`: it has failed, or limited the rate.
+ * - `withheld`: it has refused them or lacks the image. From 2.1, containerd reports the mirror's error in place of a 404, and of any
+ *   response of a token service.
+ */
+export function reportedResponse(
+  { pullErrors }: PodFacts,
+  name: PulledName,
+): 'refusal' | 'failure' | 'withheld' | undefined {
+  const has = (pattern: RegExp) => pullErrors.some((text) => mentions(text, name) && pattern.test(text))
+  if (has(/: 40[13]\b|: pull access denied/)) return 'refusal'
+  if (has(/: (?:408|420|429|5\d\d)\b/)) return 'failure'
+  return has(/not found, or not authorized at |: not found$/) ? 'withheld' : undefined
 }

@@ -111,6 +111,7 @@ function offlineCell({ withoutRegistry }: ImageView): string {
   if (withoutRegistry === undefined) return '?'
   if (withoutRegistry.neededAtStartup && !withoutRegistry.pullable) return 'no: needed-at-startup'
   if (withoutRegistry.reason === 'namespaces') return 'yes: its namespaces, in an outage'
+  if (withoutRegistry.reason === 'standalone-host') return 'yes: in an outage'
   return withoutRegistry.pullable ? 'yes' : `no: ${withoutRegistry.reason}`
 }
 

@@ -1,0 +1,81 @@
+// Finds out whether this node is a standalone host: one without a kubelet, on which only root and its delegates can make containerd pull.
+
+import { lstat, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { NodeConfig } from '../base/core/config.ts'
+import { systemErrorCode } from '../base/core/errors.ts'
+import type { Clock } from '../base/core/ports.ts'
+import { deploymentKind } from '../base/system/deployment-kind.ts'
+import { upTo } from '../base/system/within.ts'
+
+const timeoutMs = 2_000
+/** A prediction may use a result of this age. */
+const maxAgeMs = 10_000
+
+/** A distribution installs one of these before its kubelet first starts. */
+const kubeletPaths = [
+  ...['kubelet', 'k0s', 'rancher/k3s', 'rancher/rke2'].map((name) => `/var/lib/${name}`),
+  '/var/snap/microk8s',
+  '/etc/kubernetes/manifests',
+  ...['/usr/bin', '/usr/local/bin', '/opt/bin', '/opt/rke2/bin'].flatMap((dir) =>
+    ['kubelet', 'k0s', 'k3s', 'rke2'].map((program) => `${dir}/${program}`),
+  ),
+]
+
+export interface StandaloneHostOptions {
+  readonly store: NodeConfig['store']
+  /** Starling may list this node's pods. */
+  readonly hasPods: boolean
+  readonly clock: Clock
+  /** The directory below which the host's files are. */
+  readonly root?: string
+}
+
+/** Each fact must be known: a file that cannot be examined, or a containerd that does not respond, counts as a kubelet. */
+export class StandaloneHost {
+  readonly #options: StandaloneHostOptions
+  #wasFound = false
+  #checkedMs = -Infinity
+
+  constructor(options: StandaloneHostOptions) {
+    this.#options = options
+  }
+
+  /** False if Starling runs in a container, where it cannot see the host's files. Starling's image and Podman set that variable. */
+  get isPossible(): boolean {
+    const { store, hasPods } = this.#options
+    return !hasPods && store.type === 'containerd' && deploymentKind() !== 'pod' && !process.env.container
+  }
+
+  /** The last result, for predictions. An old one is renewed in the background. */
+  get wasFound(): boolean {
+    if (this.#options.clock.monotonicMs() - this.#checkedMs > maxAgeMs) void this.check()
+    return this.#wasFound
+  }
+
+  /** Reads the current facts. Never rejects. */
+  async check(): Promise<boolean> {
+    this.#checkedMs = this.#options.clock.monotonicMs()
+    const isFound = this.isPossible && (await upTo(timeoutMs, this.#hasNoKubelet())) === true
+    this.#wasFound = isFound
+    return isFound
+  }
+
+  async #hasNoKubelet(): Promise<boolean> {
+    const { store, root = '/' } = this.#options
+    const absent = await Promise.all(kubeletPaths.map((path) => isAbsent(join(root, path))))
+    if (store.type !== 'containerd' || absent.includes(false)) return false
+    const { readPodFacts } = await import('../adapters/stores/containerd/pod-sandboxes.ts')
+    const { hasSandboxes, pidns } = await readPodFacts(store.socket)
+    // A kubelet in any other place creates a pod's sandbox before it pulls the pod's images.
+    if (hasSandboxes) return false
+    // The files count only if Starling runs beside containerd. Version 1.6 does not report its PID namespace.
+    return !pidns || pidns === (await stat('/proc/self/ns/pid')).ino
+  }
+}
+
+const isAbsent = (path: string) =>
+  lstat(path).then(
+    () => false,
+    (error: unknown) => systemErrorCode(error) === 'ENOENT',
+  )

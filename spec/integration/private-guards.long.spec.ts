@@ -1,0 +1,214 @@
+import assert from 'node:assert/strict'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
+import { openCri } from '../support/cri/client.ts'
+import { sleepingImage } from '../support/kube/images.ts'
+import { buildImage } from '../support/oci-image.ts'
+import { type LabNode, registry } from './containerd-lab.ts'
+import { waitKept } from './keep-lab.ts'
+import { secrets } from './login-registry.ts'
+import { skipPrefetch } from './prefetch-lab.ts'
+import { type GuardsLab, goneRegistry, isPulled, startGuardsLab } from './private-guards-lab.ts'
+import { shows } from './private-steps.ts'
+
+describe('private images beside a containerd without Starling', { skip: skipPrefetch }, () => {
+  const undo = new AsyncDisposableStack()
+  let world: GuardsLab
+  before(async () => {
+    world = await startGuardsLab(undo)
+  })
+  after(() => undo.disposeAsync())
+
+  const shop = { namespace: 'shop' }
+  const revoked = { ...shop, secrets: { pull: secrets.expired } }
+  const pulls = async (node: LabNode, name: string, secret = secrets.valid) =>
+    isPulled(await world.pull(node, name, secret))
+
+  /** A private image that `shop` runs on the first node, and of which both Kubernetes nodes have the record. */
+  async function runInShop(repository: string, rules?: Parameters<GuardsLab['push']>[1]) {
+    const image = await world.push(repository, rules)
+    assert.ok(await undo.use(world.schedule(world.first, image.name, shop)).start())
+    await waitKept(world.second.starling, image, 2)
+    await shows(world.second, image.name, 'namespaces')
+    return image
+  }
+
+  describe('a standalone host', () => {
+    it('gets one in an outage, but not while the registry refuses it or limits its rate', async () => {
+      const { host, control, first } = world
+      const image = await runInShop('host/app')
+      await shows(host, image.name, 'standalone-host')
+      const byDigest = `${registry}/${image.repository}@${image.root.digest}`
+      for (const name of [image.name, byDigest])
+        for (const node of [host, control]) assert.equal(await pulls(node, name, secrets.expired), false)
+      image.set({ limits: 'all' })
+      assert.equal(await pulls(host, image.name), false)
+
+      image.set({ failsAt: 'challenge' })
+      assert.equal((await world.explain(host, image.name)).outcome, 'cluster')
+      for (const name of [image.name, byDigest]) {
+        assert.equal(await world.pull(host, name), image.config.digest)
+        assert.equal(await pulls(control, name), false)
+      }
+      assert.equal(await world.starts(first, image.name, { namespace: 'other' }), false)
+    })
+
+    it('gets none once containerd has a pod', async () => {
+      const { host, lab } = world
+      const image = await runInShop('host/with-pod')
+      await lab.import(lab.nodes.indexOf(host), 'images.test/sandbox:1', await sleepingImage('sandbox'))
+      using cri = openCri(host.containerd.socket)
+      const sandbox = await world.until('a sandbox runs', () => cri.runSandbox('pod', host.starling.dir))
+      image.set({ failsAt: 'challenge' })
+      try {
+        assert.equal(await pulls(host, image.name), false)
+        assert.equal((await world.explain(host, image.name)).outcome, 'fails')
+      } finally {
+        await cri.removeSandbox(sandbox)
+      }
+      assert.equal(await pulls(host, image.name), true)
+    })
+  })
+
+  describe('an air gap that began before the installation', () => {
+    /** Leaves an image on the first node as a pull from a registry that Starling has never reached would. */
+    async function pulledEarlier(repository: string) {
+      const { first, control } = world
+      const image = await world.push(repository)
+      const name = `${goneRegistry}/${repository}:1`
+      await first.starling.stop()
+      assert.ok(await pulls(first, image.name))
+      const { ctr } = first.containerd
+      for (const digest of image.blobs.keys()) {
+        const label = 'containerd.io/distribution.source'
+        await ctr(
+          'content',
+          'label',
+          digest,
+          `${label}.upstream.test=`,
+          `${label}.${goneRegistry}=${repository}`,
+        )
+      }
+      await ctr('images', 'tag', image.name, name)
+      await ctr('images', 'rm', image.name, `${registry}/${repository}@${image.root.digest}`)
+      assert.equal(await pulls(control, name), false)
+      return name
+    }
+
+    for (const isRetagged of [false, true])
+      it(`serves a ${isRetagged ? 'retagged' : 'pulled'} image to the namespace that has run it, and names the setting for others`, async () => {
+        const { first, second, host } = world
+        const pulled = await pulledEarlier(`gap/${isRetagged}`)
+        const name = isRetagged ? `${goneRegistry}/local/app:1` : pulled
+        if (isRetagged) await first.containerd.ctr('images', 'tag', pulled, name)
+        await first.starling.start()
+        await undo.use(world.schedule(first, name, shop)).run()
+        await shows(second, name, 'namespaces')
+
+        using stranger = world.schedule(second, name, { namespace: 'other' })
+        assert.equal(await stranger.start(), false)
+        const { problemDetails = [] } = await second.starling.ops<StatusView>('status')
+        assert.match(
+          problemDetails.find(({ message }) => message.includes(name))?.message ?? '',
+          /public\.repositories/,
+        )
+        stranger[Symbol.dispose]()
+        assert.equal((await world.explain(second, name)).outcome, 'credentials-required')
+        assert.equal(await world.starts(second, name, shop), true)
+        assert.equal(await pulls(host, name), true)
+      })
+  })
+
+  describe("a registry's refusal", () => {
+    const isSaved = ({ starling }: LabNode, index: number, repository: string) =>
+      readFile(join(world.lab.diskOf(index), 'data', 'refused-pulls'), 'utf8').then(
+        (text) => starling.running && text.includes(repository),
+      )
+
+    it('suspends the namespace on every node, across restarts, until it pulls successfully', async () => {
+      const { first, second, control } = world
+      const image = await runInShop('refused/app')
+      using refused = world.schedule(second, image.name, revoked)
+      assert.deepEqual(
+        [await refused.start(), await pulls(control, image.name, secrets.expired)],
+        [false, false],
+      )
+      image.set({ failsAt: 'challenge' })
+      assert.deepEqual([await refused.start(), await pulls(control, image.name)], [false, false])
+      assert.match((await world.explain(second, image.name)).verdict, /refused/)
+      refused[Symbol.dispose]()
+
+      await world.until('the other keeper saves the refusal', () => isSaved(first, 0, image.repository))
+      await Promise.all([first.starling.stop(), second.starling.stop()])
+      await first.starling.start()
+      await shows(first, image.name, 'namespaces')
+      using again = world.schedule(first, image.name, revoked)
+      assert.equal(await again.start(), false)
+      assert.match((await world.explain(first, image.name)).verdict, /refused/)
+      again[Symbol.dispose]()
+      await second.starling.start()
+
+      image.set({})
+      using renewed = world.schedule(first, image.name, shop)
+      assert.ok(await renewed.start())
+      image.set({ failsAt: 'challenge' })
+      await world.until('the suspension ends', () => world.starts(second, image.name, shop))
+    })
+
+    it("suspends neither the namespace's other secrets, nor a pod whose second secret works", async () => {
+      const { first, second } = world
+      const image = await runInShop('refused/other')
+      const both = { ...shop, secrets: { old: secrets.expired, pull: secrets.valid } }
+      assert.equal(
+        await world.starts(second, image.name, { ...shop, secrets: { typo: secrets.foreign } }),
+        false,
+      )
+      for (const node of [first, second]) {
+        assert.ok(await undo.use(world.schedule(node, image.name, both)).start())
+        await world.until('both sets of secrets work in an outage', async () => {
+          image.set({ failsAt: 'challenge' })
+          const results = [
+            await world.starts(node, image.name, shop),
+            await world.starts(node, image.name, both),
+          ]
+          image.set({})
+          return results.every(Boolean)
+        })
+      }
+    })
+
+    for (const [title, rules] of [
+      ['a rate limit for every client', { limits: 'all' }],
+      ['a rate limit for one account', { limits: 'valid' }],
+      ['a server error after the login', { failsAt: 'content' }],
+    ] as const)
+      it(`is not assumed from ${title}`, async () => {
+        const image = await runInShop(`limited/${Object.values(rules)}`)
+        using pod = world.schedule(world.second, image.name, shop)
+        image.set(rules)
+        assert.equal(await pod.start(), false)
+        image.set({ failsAt: 'challenge' })
+        assert.equal(await pod.start(), true)
+      })
+  })
+
+  it('lends no layer to another tenant of the same organization', async () => {
+    const { first, second, control } = world
+    const victim = await world.push('org/team/app')
+    assert.ok(await pulls(first, victim.name))
+    await shows(second, victim.name, 'private')
+    const results = []
+    for (const repository of ['org/dev/x', 'org/team/x']) {
+      const forged = await buildImage({ seed: repository, base: victim, layers: [{ sizeBytes: 100 }] })
+      const blobs = new Map([...forged.blobs].filter(([digest]) => !victim.blobs.has(digest)))
+      const { name } = await world.push(repository, undefined, { ...forged, blobs })
+      results.push([await pulls(second, name), await pulls(control, name)])
+    }
+    assert.deepEqual(results, [
+      [false, false],
+      [true, false],
+    ])
+  })
+})
