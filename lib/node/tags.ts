@@ -4,10 +4,12 @@ import { offerFilter } from '../base/config/tag-policy.ts'
 import { isInCluster, type TagName } from '../base/core/cluster.ts'
 import { complete } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
+import type { BlobName } from '../base/core/lookup.ts'
 import type { TagRules } from '../base/core/settings.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
+import { DailyDownloads } from '../mirror/tags/daily-downloads.ts'
 import { FailedPulls } from '../mirror/tags/failed-pulls.ts'
 import { HidingImports } from '../mirror/tags/hiding-imports.ts'
 import { notesFile } from '../mirror/tags/notes-file.ts'
@@ -25,7 +27,7 @@ import { createOutages, type OutageOptions } from './outages.ts'
 
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'machineTags'> {
   readonly tagRules: (registry: string) => TagRules
-  readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
+  readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings' | 'grantsOf'>
 }
 
 type Options = OutageOptions & Pick<PeerNetworkOptions, 'metrics' | 'rng'>
@@ -55,11 +57,10 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   const builds = new ClusterBuilds({ catalog, machineTags, notes, images, tagRules })
 
   const originalsOf = originalNamesIn(catalog, tagRules)
-  const attempts = new PullAttempts({
-    originalOf: (registry, asked) => originalsOf(registry, asked)[0] ?? asked,
-    listPods: options.listPods,
-    clock,
-  })
+  const originalOf = (registry: string, asked: string) => originalsOf(registry, asked)[0] ?? asked
+  const attempts = new PullAttempts({ originalOf, listPods: options.listPods, clock })
+  const wasServed = (manifest: BlobName) => parts.imageAccess.grantsOf(manifest).wasServed === true
+  const downloads = new DailyDownloads({ catalog, client, wasServed, originalOf, clock })
   const mayHaveKubelet = config.store.type !== 'containerd' || config.store.namespaces.includes('k8s.io')
 
   async function check(name: TagName, how: TagCheckOptions = {}) {
@@ -145,6 +146,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     pulls,
     attempts,
     failures,
+    downloads,
     pages,
     pullFailed: (name) => client.pullFailed(name),
     served,

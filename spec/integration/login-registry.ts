@@ -23,6 +23,7 @@ export interface RepositoryRules {
   readonly refusal: number
   /** Replaces the response to an admitted client's GET of a manifest, unless it has the valid secret. */
   readonly quota?: number
+  readonly hasQuotaForAll?: boolean
   /** Responds 429 after the login, to every client or only to the valid secret. */
   readonly limits?: 'all' | 'valid'
   readonly latencyMs?: number
@@ -55,6 +56,8 @@ export async function startLoginRegistry(
   const content = new Map<string, TestBlob>()
   /** The requests of Starling itself, for each repository. */
   const ownRequests = new Map<string, number>()
+  /** The repository of each manifest that a client has downloaded. Like Harbor, it ignores HEAD. */
+  const downloads: string[] = []
   const options = { cert: await readFile(tls.certFile), key: await readFile(tls.keyFile) }
   const server = createServer(options, async (request, response) => {
     const { url = '', headers, method } = request
@@ -69,6 +72,7 @@ export async function startLoginRegistry(
       admits,
       refusal = 401,
       quota,
+      hasQuotaForAll,
       limits,
       failsAt,
       latencyMs = 0,
@@ -91,9 +95,11 @@ export async function startLoginRegistry(
     if (failsAt === 'content') return fail(503)
     if (limits === 'all' || limits === user) return fail(429)
     if (admits !== 'anyone' && admits !== user) return fail(refusal)
-    if (quota && user !== 'valid' && method === 'GET' && kind === 'manifests') return fail(quota)
+    if (quota && (user !== 'valid' || hasQuotaForAll) && method === 'GET' && kind === 'manifests')
+      return fail(quota)
     const blob = content.get(`${repository} ${reference}`)
     if (blob === undefined) return fail(404)
+    if (method === 'GET' && kind === 'manifests') downloads.push(repository)
     const { mediaType, size, digest } = blob.descriptor
     response.writeHead(200, {
       'content-type': mediaType,
@@ -107,6 +113,7 @@ export async function startLoginRegistry(
     host: `${address}:${(server.address() as AddressInfo).port}`,
     rules,
     ownRequests,
+    downloads,
     /** Points the tag `1` to an image. */
     push(repository: string, image: TestImage): void {
       for (const [digest, blob] of image.blobs) {

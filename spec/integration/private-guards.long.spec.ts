@@ -8,9 +8,10 @@ import { sleepingImage } from '../support/kube/images.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { type LabNode, registry } from './containerd-lab.ts'
 import { waitKept } from './keep-lab.ts'
-import { secrets } from './login-registry.ts'
+import { type RepositoryRules, secrets } from './login-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
-import { type GuardsLab, goneRegistry, isPulled, startGuardsLab } from './private-guards-lab.ts'
+import { sees } from './private-auto-nodes.ts'
+import { type GuardsLab, goneRegistry, isPulled, privateRules, startGuardsLab } from './private-guards-lab.ts'
 import { shows } from './private-steps.ts'
 
 describe('private images beside a containerd without Starling', { skip: skipPrefetch }, () => {
@@ -27,7 +28,7 @@ describe('private images beside a containerd without Starling', { skip: skipPref
     isPulled(await world.pull(node, name, secret))
 
   /** A private image that `shop` runs on the first node, and of which both Kubernetes nodes have the record. */
-  async function runInShop(repository: string, rules?: Parameters<GuardsLab['push']>[1]) {
+  async function runInShop(repository: string, rules?: RepositoryRules) {
     const image = await world.push(repository, rules)
     assert.ok(await undo.use(world.schedule(world.first, image.name, shop)).start())
     await waitKept(world.second.starling, image, 2)
@@ -191,6 +192,50 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         assert.equal(await pod.start(), false)
         image.set({ failsAt: 'challenge' })
         assert.equal(await pod.start(), true)
+      })
+  })
+
+  describe('a registry that counts only downloads of manifests', () => {
+    const downloadsOf = ({ repository }: { repository: string }) =>
+      world.upstream.downloads.filter((one) => one === repository).length
+
+    /** An image that the first node has pulled on an earlier day: no node knows of a download. */
+    async function pulledEarlier(repository: string, rules?: RepositoryRules) {
+      const { first, second } = world
+      const image = await world.push(repository, rules)
+      await first.starling.stop()
+      assert.ok(await pulls(first, image.name))
+      await first.starling.start()
+      await shows(second, image.name, rules?.admits === 'anyone' ? 'public' : 'private')
+      world.upstream.downloads.length = 0
+      return image
+    }
+
+    for (const admits of ['valid', 'anyone'] as const)
+      for (const by of ['tag', 'digest'])
+        it(`gets one a day of a ${admits === 'valid' ? 'private' : 'public'} image that is pulled by ${by}`, async () => {
+          const { second, host, control } = world
+          const image = await pulledEarlier(`daily/${admits}-${by}`, { ...privateRules, admits })
+          const name = by === 'tag' ? image.name : `${registry}/${image.repository}@${image.root.digest}`
+          assert.ok(await pulls(second, name))
+          await world.until('the registry counts a download', async () => downloadsOf(image) > 0)
+          await sees(host, name, world.first, second)
+          assert.ok((await pulls(host, name)) && (await pulls(second, name)))
+          assert.equal(downloadsOf(image), 1)
+          assert.ok(await pulls(control, name))
+          assert.equal(downloadsOf(image), 2)
+        })
+
+    for (const quota of [429, 503, 404, 401])
+      it(`fails no private pull if it responds ${quota} to that download`, async () => {
+        const image = await pulledEarlier(`daily/fails-${quota}`)
+        image.set({ quota, hasQuotaForAll: true })
+        const results = [await pulls(world.second, image.name), await pulls(world.control, image.name)]
+        assert.deepEqual(results, [true, false])
+        image.set({})
+        await sees(world.host, image.name, world.first, world.second)
+        assert.ok(await pulls(world.host, image.name))
+        assert.equal(downloadsOf(image), 1)
       })
   })
 

@@ -109,6 +109,7 @@ export type LookupMiss =
   | 'not-local'
   | 'still-listing'
   | 'registry-failed'
+  | 'daily-download'
 
 interface FoundContent {
   readonly found: true

@@ -21,12 +21,14 @@ export class MaskedPulls {
   }
 
   /** Call for each running and finished request of a pull. */
-  requested(report: Pick<RequestReport, 'content' | 'fromPeer' | 'status'>): void {
-    const target = report.fromPeer || report.status >= 400 ? undefined : report.content?.target
+  requested(report: Pick<RequestReport, 'content' | 'fromPeer' | 'status' | 'reasonCode'>): void {
+    // The pull gets that manifest from its registry, and everything else from the cluster.
+    const status = report.reasonCode === 'daily-download' ? 200 : report.status
+    const target = report.fromPeer || status >= 400 ? undefined : report.content?.target
     if (target === undefined || !isDigest(target) || this.#local.blob(target) === undefined) return
     const { isRunning } = this
     for (const copy of this.#local.copiesWith(target)) {
-      const isStart = target === manifestOf(copy) && report.status === 200 && copy.masks !== undefined
+      const isStart = target === manifestOf(copy) && status === 200 && copy.masks !== undefined
       if (isStart || (isRunning && this.has(copy)))
         this.#requestedMs.set(keptName(copy), this.#clock.monotonicMs())
     }

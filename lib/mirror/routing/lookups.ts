@@ -63,12 +63,16 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   async function lookup(asked: LookupQuery): Promise<LookupAnswer> {
     const registry = registryOfQuery(asked)
     if (typeof registry !== 'string') return counted(registry)
-    if (asked.boot) return lookUpForNewNode(registry, asked)
+    const observed = (answer: LookupAnswer) => {
+      if (!asked.fromPeer && !asked.fromStarling) options.tags.downloads?.observe(registry, asked, answer)
+      return answer
+    }
+    if (asked.boot) return observed(await lookUpForNewNode(registry, asked))
     const intercepted = options.intercept?.(registry, asked)
     if (intercepted !== undefined) return intercepted
     const delay = options.beforeLookup?.(registry, asked)
     if (delay !== undefined) await delay
-    const lookUp = () => lookupIn(registry, asked)
+    const lookUp = () => lookupIn(registry, asked).then(observed)
     const isObserved =
       !asked.fromPeer &&
       !asked.fromStarling &&
@@ -136,7 +140,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
 
   /** Containerd, or another local client, reads from the store, a spool, peers or else the registry. */
   function forClient(blob: BlobName, query: LookupQuery, held: Found | Miss): Promise<LookupAnswer> {
-    return query.claim === undefined ? withoutClaim(blob, query, held) : forDownload(blob, query.claim, held)
+    return query.claim === undefined
+      ? withoutClaim(blob, query, held)
+      : forDownload(blob, query, query.claim, held)
   }
 
   /** A request without a claim takes part in no flight, so only complete copies serve it. */
@@ -157,6 +163,7 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   /** Decides between the store, another turn in containerd's queue, the registry and the cluster. */
   async function forDownload(
     blob: BlobName,
+    { entry, fromStarling }: LookupQuery,
     claim: DownloadClaim,
     held: Found | Miss,
   ): Promise<LookupAnswer> {
@@ -165,6 +172,13 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     // An index leads to one manifest for each platform, and each of those images has its own leader.
     if (claim.isManifest) flights.beginPull(blob)
     const step = claim.isSpooled ? undefined : await selector.requested(blob, claim, isStored)
+    const mayCount = claim.isManifest && held.found && step === undefined && !fromStarling
+    if (mayCount && (await options.tags.downloads?.isLeftToRegistry(blob, entry === 'first')))
+      return miss(
+        blob.registry,
+        'daily-download',
+        `${blob.registry} gets one download a day, to see that the image is in use`,
+      )
     if (isStored) return held
     if (step === undefined) return fromCluster(blob, claim, held, isShared)
     if (step === 'requeue') return requeued(blob)

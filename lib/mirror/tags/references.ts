@@ -15,6 +15,7 @@ import type { NamespaceAccess } from '../access/namespace-access.ts'
 import { obstacleOf } from '../access/outage-decision.ts'
 import type { RequestAccess } from '../access/request-access.ts'
 import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
+import type { DailyDownloads } from './daily-downloads.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
 import type { FailedPulls } from './failed-pulls.ts'
 import { originalNamesIn } from './original-names.ts'
@@ -45,6 +46,7 @@ export interface TagServices {
   readonly pulls: TagPulls
   readonly attempts: Pick<PullAttempts, 'observe' | 'downloadBegan' | 'downloadFailed' | 'refusalOf'>
   readonly failures: FailedPulls
+  readonly downloads?: Pick<DailyDownloads, 'observe' | 'isLeftToRegistry' | 'failed'>
   readonly pages?: Pick<RegistryPages, 'requested'>
   readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
   /** Observes each request for a tag or a digest at the second entry. */
