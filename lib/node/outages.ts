@@ -17,7 +17,7 @@ import { tagMark } from '../images/keep/plan/cluster.ts'
 import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../mirror/access/declared-outages.ts'
 import { heldDigests } from '../mirror/access/held-digests.ts'
 import { NamespaceAccess, type UseRecords } from '../mirror/access/namespace-access.ts'
-import { RefusedPulls } from '../mirror/access/refused-pulls.ts'
+import { PullOutcomes } from '../mirror/access/pull-outcomes.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { SilentRegistries } from '../mirror/access/silent-registries.ts'
 import { type Account, Suspensions, suspensionsFile } from '../mirror/access/suspensions.ts'
@@ -53,7 +53,9 @@ export function createOutages(
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
-  const host = new StandaloneHost({ store: config.store, hasPods: listPods !== undefined, clock })
+  const host = new StandaloneHost(
+    complete({ store: config.store, hasPods: listPods !== undefined, clock, root: undefined }),
+  )
   const servesHosts = () => settings().outageAudience === 'hosts' && host.isPossible
   const declarations = new DeclaredOutages(
     complete({
@@ -97,10 +99,10 @@ export function createOutages(
       clock,
     }),
   )
-  const hasRecord = ({ userId, ...name }: Account) =>
+  const hasRecord = ({ registry, repository, userId }: Account) =>
     catalog
-      .builds(name.registry, name.repository)
-      .some((digest) => records.hasRun({ ...name, digest }, userId))
+      .builds(registry, repository)
+      .some((digest) => records.hasRun({ registry, repository, digest }, userId))
   const suspensions = new Suspensions({
     catalog,
     hasRecord,
@@ -108,7 +110,7 @@ export function createOutages(
     file: suspensionsFile(config.dataDir, log),
     clock,
   })
-  const refusals = listPods && new RefusedPulls({ suspensions, hasRecord, listPods, clock })
+  const refusals = listPods && new PullOutcomes({ suspensions, hasRecord, listPods, clock })
   const tagOf = ({ registry, repository, reference: tag }: PulledName) => ({ registry, repository, tag })
   const namespaces = new NamespaceAccess({
     suspensions,
@@ -144,7 +146,7 @@ export function createOutages(
   return {
     outages: { namespaces, declarations, suspensions },
     refusals,
-    storeChanged(change: StoreChange): void {
+    observeStore(change: StoreChange): void {
       refusals?.storeChanged(change)
       if (change.type === 'snapshot' && servesHosts()) void host.check()
     },

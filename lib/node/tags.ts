@@ -106,7 +106,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     rng,
     metrics,
   })
-  const { outages, refusals, ...access } = createOutages(
+  const { outages, refusals, observeStore } = createOutages(
     options,
     complete(parts, { builds, notes, attempts, hasPage, hints }),
   )
@@ -114,29 +114,31 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     isDigest(reference)
       ? isInCluster(catalog, registry, reference)
       : builds.held({ registry, repository, tag: reference }).length > 0
-  const failures = new FailedPulls({
-    pulls,
-    filter,
-    clock,
-    originalsOf,
-    check: (name) => check(name, { followsPull: true }),
-    isHeld,
-    repositoryOf({ registry, repository, reference: tag }) {
-      const held = catalog.builds(registry, repository)
-      const isPublic = held.some((digest) => facts.publicBy({ registry, repository, tag }, digest))
-      return { isPrivate: held.length > 0 && !isPublic, tags: catalog.tags(registry, repository) }
-    },
-    listPods: options.listPods,
-    onPrivateFailure({ registry, repository: asked, reference }, check) {
-      for (const repository of originalsOf(registry, asked))
-        void refusals?.failed(
-          { registry, repository, reference },
-          check,
-          isHeld({ registry, repository, reference }),
-        )
-    },
-    health: upstream.health,
-  })
+  const failures = new FailedPulls(
+    complete({
+      pulls,
+      filter,
+      clock,
+      originalsOf,
+      check: (name) => check(name, { followsPull: true }),
+      isHeld,
+      repositoryOf({ registry, repository, reference: tag }) {
+        const held = catalog.builds(registry, repository)
+        const isPublic = held.some((digest) => facts.publicBy({ registry, repository, tag }, digest))
+        return { isPrivate: held.length > 0 && !isPublic, tags: catalog.tags(registry, repository) }
+      },
+      listPods: options.listPods,
+      onPrivateFailure({ registry, repository: asked, reference }, check) {
+        for (const repository of originalsOf(registry, asked))
+          void refusals?.failed(
+            { registry, repository, reference },
+            check,
+            isHeld({ registry, repository, reference }),
+          )
+      },
+      health: upstream.health,
+    }),
+  )
   const served = new ServedPulls({ catalog, images, health: upstream.health })
   const hiding = new HidingImports({ notes, builds, pulls, clock, check: (name) => client.checkTag(name) })
   return complete(outages, {
@@ -155,7 +157,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       notes.storeChanged(change)
       failures.storeChanged(change)
       served.storeChanged(change)
-      access.storeChanged(change)
+      observeStore(change)
     },
     problems: () => [failures, hiding, withdrawn, outages.declarations].flatMap((part) => part.problems()),
     usedRegistries,

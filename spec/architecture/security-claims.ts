@@ -70,6 +70,12 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'mirror/access/namespaces',
       'integration/kubernetes-outage',
     ],
+    'A refusal suspends a namespace, and only a host without a kubelet needs no record': [
+      'mirror/access/suspensions',
+      'mirror/access/outage-audiences',
+      'node/standalone-host',
+      'integration/private-guards',
+    ],
     'Only a proof of an outage counts, and no text of a tenant': [
       'mirror/access/rules/pull-errors',
       'mirror/access/silent-registries',

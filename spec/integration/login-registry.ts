@@ -58,6 +58,7 @@ export async function startLoginRegistry(
   const ownRequests = new Map<string, number>()
   /** The repository of each manifest that a client has downloaded. Like Harbor, it ignores HEAD. */
   const downloads: string[] = []
+  const sent = { bytes: 0 }
   const options = { cert: await readFile(tls.certFile), key: await readFile(tls.keyFile) }
   const server = createServer(options, async (request, response) => {
     const { url = '', headers, method } = request
@@ -101,6 +102,7 @@ export async function startLoginRegistry(
     if (blob === undefined) return fail(404)
     if (method === 'GET' && kind === 'manifests') downloads.push(repository)
     const { mediaType, size, digest } = blob.descriptor
+    if (method === 'GET') sent.bytes += size
     response.writeHead(200, {
       'content-type': mediaType,
       'content-length': size,
@@ -114,6 +116,7 @@ export async function startLoginRegistry(
     rules,
     ownRequests,
     downloads,
+    sent,
     /** Points the tag `1` to an image. */
     push(repository: string, image: TestImage): void {
       for (const [digest, blob] of image.blobs) {

@@ -3,14 +3,15 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
-import { openCri } from '../support/cri/client.ts'
+import { openCri, type PullSecret } from '../support/cri/client.ts'
+import { eventually } from '../support/eventually.ts'
 import { sleepingImage } from '../support/kube/images.ts'
-import { buildImage } from '../support/oci-image.ts'
-import { type LabNode, registry } from './containerd-lab.ts'
-import { waitKept } from './keep-lab.ts'
+import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { digestOnDisk, type LabNode, registry } from './containerd-lab.ts'
+import { fillTo, runBriefly, waitKept } from './keep-lab.ts'
 import { type RepositoryRules, secrets } from './login-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
-import { sees } from './private-auto-nodes.ts'
+import { reports, sees } from './private-auto-nodes.ts'
 import { type GuardsLab, goneRegistry, isPulled, privateRules, startGuardsLab } from './private-guards-lab.ts'
 import { shows } from './private-steps.ts'
 
@@ -24,7 +25,7 @@ describe('private images beside a containerd without Starling', { skip: skipPref
 
   const shop = { namespace: 'shop' }
   const revoked = { ...shop, secrets: { pull: secrets.expired } }
-  const pulls = async (node: LabNode, name: string, secret = secrets.valid) =>
+  const pulls = async (node: LabNode, name: string, secret: PullSecret = secrets.valid) =>
     isPulled(await world.pull(node, name, secret))
 
   /** A private image that `shop` runs on the first node, and of which both Kubernetes nodes have the record. */
@@ -255,5 +256,55 @@ describe('private images beside a containerd without Starling', { skip: skipPref
       [false, false],
       [true, false],
     ])
+  })
+
+  it('downloads twelve private images of one owner, on three bases, at most 1.1 times', async (t) => {
+    const { first, second, host, upstream } = world
+    const layers = (...sizes: number[]) => sizes.map((sizeBytes) => ({ sizeBytes }))
+    const bases = await Array.fromAsync([1, 2, 3], (size) =>
+      buildImage({ seed: `base ${size}`, layers: layers(size * 1e6, 5e5) }),
+    )
+    const images = await Array.fromAsync({ length: 12 }, async (_, index) => {
+      const base = bases[index % 3] as PlatformImage
+      const image = await buildImage({ seed: `app ${index}`, base, layers: layers(2e5, 1e4) })
+      return world.push(`org/apps/app-${index}`, privateRules, image)
+    })
+    const blobs = new Map(images.flatMap((image) => [...image.blobs]))
+    const sizeBytes = blobs.values().reduce((sum, { descriptor }) => sum + descriptor.size, 0)
+    upstream.sent.bytes = 0
+    await Promise.all(
+      [first, second, host].map(async (node, index) => {
+        for (const { name } of [...images, ...images].slice(4 * index, 4 * index + 8))
+          assert.ok(await pulls(node, name))
+      }),
+    )
+    const copies = upstream.sent.bytes / sizeBytes
+    t.diagnostic(`${copies.toFixed(3)} copies`)
+    assert.ok(copies <= 1.1, `${copies} copies`)
+  })
+
+  it('deletes the last private copy if its node lacks the space to mask it, and no other node has any', async () => {
+    const { first, second, lab } = world
+    await using _second = await fillTo(lab.diskOf(1), 85)
+    const large = await buildImage({
+      seed: 'large',
+      layers: [{ sizeBytes: 100 * 2 ** 20 }],
+      entrypoint: ['/none'],
+    })
+    const image = await world.push('full/app', privateRules, large)
+    const layer = image.layers[0]?.digest ?? assert.fail()
+    assert.ok(await pulls(first, image.name))
+    await runBriefly(first, image.name)
+    await waitKept(second.starling, image, 1)
+    await first.starling.stop()
+    using cri = openCri(first.containerd.socket)
+    await cri.removeImage(image.name)
+    await first.containerd.collect()
+    await using _first = await fillTo(lab.diskOf(0), 81.5)
+    assert.equal(await digestOnDisk(first.containerd, layer), layer)
+    await first.starling.start()
+    const isGone = async () => (await digestOnDisk(first.containerd, layer)) === undefined
+    await eventually(isGone, { timeoutMs: 240_000, intervalMs: 500 })
+    await world.until('the loss is reported', () => reports(first, 'LAST_COPY_LOST', image.repository))
   })
 })

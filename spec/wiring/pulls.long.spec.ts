@@ -1,6 +1,7 @@
 // Which pulls the cluster serves: tags, private images and outages.
 
 import assert from 'node:assert/strict'
+import { readFile } from 'node:fs/promises'
 import { before, describe, it } from 'node:test'
 import { impossibleDigest } from '../../lib/base/core/tag-check.ts'
 import { eventually } from '../support/eventually.ts'
@@ -155,6 +156,68 @@ changes(
     await a.run('outage', registry.host, '--end')
   },
 )
+
+it("a refusal suspends a namespace on every node, across its own node's absence, until a pull succeeds", async (t) => {
+  t.after(() => cluster.reload({}))
+  await cluster.reload({ ...outageSettings, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' })
+  using lifetime = new DisposableStack()
+  const image = await runPrivateImage(lifetime)
+  const inOutage = async (node: TestNode) => {
+    using _ = cluster.outage()
+    using _pod = node.schedule(image, 'shop')
+    return await node.pull(image, credentials)
+  }
+  const hasSaved = (node: TestNode) => readFile(node.at('data', 'refused-pulls'), 'utf8')
+  {
+    using _pod = b.schedule(image, 'shop')
+    assert.equal(await b.pull(image, 'user:revoked'), 'failed')
+    await eventually(() => hasSaved(b), waits)
+  }
+  assert.equal(await inOutage(b), 'failed')
+  await b.restart({ ...outageSettings, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' })
+  await eventually(() => hasSaved(a), waits)
+  await b.stop()
+  assert.equal(await inOutage(a), 'failed')
+  await b.start()
+  await cluster.announced(a, image)
+  {
+    using _pod = b.schedule(image, 'shop')
+    assert.equal(await b.pull(image, credentials), 'peers')
+    await becomes(() => inOutage(a), 'peers')
+  }
+})
+
+it('a host gets a private image in an outage, unless it has a pod or runs Starling in one', async (t) => {
+  const { KUBERNETES_SERVICE_HOST: apiHost } = process.env
+  t.after(async () => {
+    process.env.KUBERNETES_SERVICE_HOST = apiHost
+    b.listsPods = true
+    await b.restart({})
+    await cluster.settle()
+  })
+  b.listsPods = false
+  await b.restart({})
+  await cluster.settle()
+  const image = await cluster.seed(a, 'private/*:1')
+  using _ = cluster.outage()
+  const inPod = await b.pull(image)
+  delete process.env.KUBERNETES_SERVICE_HOST
+  const pod = b.schedule(image)
+  const withPod = await b.pull(image)
+  pod[Symbol.dispose]()
+  assert.deepEqual([inPod, withPod, await b.pull(image)], ['failed', 'failed', 'peers'])
+})
+
+for (const path of ['*:1', 'private/*:1'])
+  it(`the registry gets the day's download of the manifest of ${path}, whose layers come from peers`, async () => {
+    const image = await registry.push(path)
+    await a.containerd.pull(image.name, { hosts: [plainHost(registry.url, credentials)] })
+    await cluster.announced(a, image)
+    assert.equal(await b.pull(image, credentials), 'peers')
+    await becomes(() => registry.manifestDownloadsOf(image), 2)
+    b.containerd.remove(image.name)
+    assert.deepEqual([await b.pull(image, credentials), registry.manifestDownloadsOf(image)], ['peers', 2])
+  })
 
 it("a stall of one node's registry starts a probe through containerd, and makes its peers check theirs", async (t) => {
   const image = await cluster.seed(a)

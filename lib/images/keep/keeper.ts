@@ -16,8 +16,8 @@ import { Exposures } from './exposures.ts'
 import type { KeeperOptions } from './keeper-options.ts'
 import type { KeepResponse } from './plan/placement.ts'
 import { budgetsOf, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
-import { admit, distinctBytes, excess, excessForMasking, isCritical, type Space } from './plan/space.ts'
-import { releaseOrder, type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
+import { admit, distinctBytes, excess, isCritical, type Space } from './plan/space.ts'
+import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
 import { KeepRefusals } from './refusals.ts'
 import { ReleaseConsent, type ReleaseOptions } from './releases.ts'
 
@@ -54,7 +54,7 @@ export class Keeper {
   readonly #jobs = new Map<string, Job>()
   readonly #releasing = new Set<string>()
   readonly #refusals: KeepRefusals
-  readonly #exposures: Exposures
+  readonly exposures: Exposures
   /** A long download must delay neither a release nor a copy of local blobs. */
   readonly #queues = { decisions: new TaskQueue(), writes: new TaskQueue(), downloads: new TaskQueue() }
   #deciding = 0
@@ -68,7 +68,9 @@ export class Keeper {
     this.#options = options
     this.#planner = planner
     this.#refusals = new KeepRefusals(options.clock)
-    this.#exposures = new Exposures(options.clock)
+    const spare = () => spareBytes(this.#disk, this.#limits().critical)
+    const isChanging = this.isChanging.bind(this)
+    this.exposures = new Exposures(options, { refusals: this.#refusals, spareBytes: spare, isChanging })
     this.#consent = new ReleaseConsent(planner)
   }
 
@@ -79,11 +81,8 @@ export class Keeper {
 
   /** Whether this node needs the space of a copy, or cannot hide it. */
   isMoving(name: string): boolean {
-    return (
-      this.#excess.has(name) ||
-      this.#exposures.get(name) !== undefined ||
-      this.#options.clock.monotonicMs() < (this.#displacedUntilMs.get(name) ?? -Infinity)
-    )
+    const isDisplaced = this.#options.clock.monotonicMs() < (this.#displacedUntilMs.get(name) ?? -Infinity)
+    return isDisplaced || this.#excess.has(name) || this.exposures.has(name)
   }
 
   /** See `ReleaseConsent.promise`. */
@@ -102,8 +101,7 @@ export class Keeper {
 
   /** Call when a copy has left the store. Returns whether that was not this node's own doing. */
   noteGone(name: string): boolean {
-    for (const known of [this.#standings, this.#displacedUntilMs]) known.delete(name)
-    this.#exposures.set(name, undefined)
+    for (const known of [this.#standings, this.#displacedUntilMs, this.exposures]) known.delete(name)
     if (this.#releasing.has(name)) return false
     this.#refusals.removed(name)
     return true
@@ -193,60 +191,10 @@ export class Keeper {
    */
   update(copy: KeptCopy, tags: readonly string[], masked: readonly Digest[]): void {
     const isDownload = this.#options.isDamaged(copy)
-    const fits =
-      this.#canMask(this.#unmasked(masked)) &&
-      (!isDownload || spareBytes(this.#disk, this.#limits().write) > 0)
+    const canMask = this.exposures.neededBytes(masked) === 0
+    const fits = canMask && (!isDownload || spareBytes(this.#disk, this.#limits().write) > 0)
     if (fits && !this.#isBusy(isDownload, true) && this.#refusals.of(copy) === undefined)
       this.#start({ copy, blobs: [], isDownload, ...unknownStanding }, () => tags)
-  }
-
-  /**
-   * Notes whether this node's pods can read a private copy that it cannot mask now. Call it in each plan of the copy.
-   * @param masked the blobs that must be masked
-   */
-  noteExposure(copy: KeptCopy, masked: readonly Digest[]): boolean {
-    const [name, plain] = [keptName(copy), this.#unmasked(masked)]
-    const neededBytes = this.#canMask(plain) ? undefined : Math.max(...plain.map((blob) => blob.sizeBytes))
-    // An exposure lasts through each retry.
-    const isFailing = this.#refusals.of(copy) !== undefined || this.#exposures.get(name) !== undefined
-    const isExposed = plain.length > 0 && (neededBytes !== undefined || isFailing)
-    this.#exposures.set(name, isExposed ? { ...(neededBytes && { neededBytes }) } : undefined)
-    return isExposed
-  }
-
-  #unmasked(digests: readonly Digest[]) {
-    return digests
-      .flatMap((digest) => this.#options.local.blob(digest) ?? [])
-      .filter((blob) => !blob.isMasked)
-  }
-
-  /** Masking copies one blob at a time. A leak weighs more than seconds of disk pressure, so it may reach the critical limit. */
-  #canMask(blobs: readonly { readonly sizeBytes: number }[]): boolean {
-    return blobs.every(({ sizeBytes }) => sizeBytes <= spareBytes(this.#disk, this.#limits().critical))
-  }
-
-  /**
-   * Ends the exposure of one private copy, because the freed space may suffice to mask the others. A leak weighs more than a lost
-   * copy, but a last copy first tries to move.
-   * @throws StarlingError STORE_UNAVAILABLE
-   */
-  async endExposure(): Promise<void> {
-    if (this.#exposures.size === 0) return
-    await this.#decide(async () => {
-      const [holdings, space] = [this.#holdings(), this.#space()]
-      for (const holding of releaseOrder(holdings, space.marginMs)) {
-        const name = keptName(holding.copy)
-        const { neededBytes, isOverdue } = this.#exposures.get(name) ?? {}
-        // Deleting the source of a running pull would fail that pull.
-        if (holding.isPulled || this.#jobs.has(name)) continue
-        if (isOverdue) return this.#releaseForSpace([holding], 'no-space')
-        const chosen =
-          neededBytes === undefined ? [] : excessForMasking(holding, neededBytes, holdings, space)
-        const mayGo = chosen.length > 0 && chosen.every((one) => this.#mayGo(one))
-        if (mayGo && (await this.#areConfirmed(chosen, holdings)))
-          return this.#releaseForSpace(chosen, 'no-space')
-      }
-    })
   }
 
   #start(holding: Omit<Job, 'controller'>, tags: () => readonly string[]): void {
@@ -284,6 +232,7 @@ export class Keeper {
   }
 
   /**
+   * Also gives up a private copy that stays exposed.
    * @param surplus these go only if another keeper confirms its copy
    * @throws StarlingError STORE_UNAVAILABLE
    */
@@ -291,6 +240,11 @@ export class Keeper {
     return this.#decide(async () => {
       const denied = await this.#consent.ask(surplus)
       await this.#release([...unwanted, ...surplus.filter((copy) => !denied.includes(copy))], 'not-needed')
+      if (this.exposures.isEmpty) return
+      const holdings = this.#holdings()
+      const mayGo = async (some: readonly SizedCopy[]) =>
+        some.every((one) => this.#mayGo(one)) && this.#areConfirmed(some, holdings)
+      await this.#releaseForSpace(await this.exposures.remedy(holdings, this.#space(), mayGo), 'no-space')
     })
   }
 

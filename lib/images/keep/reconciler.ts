@@ -227,11 +227,10 @@ export class KeepReconciler {
   }
 
   async #plan(): Promise<void> {
-    const { local, clock } = this.#options
+    const { local, clock, send } = this.#options
     const cluster = this.#options.cluster()
     if (cluster === undefined) return
     const policy = this.#options.policy()
-    const { send } = this.#options
     const found: Round['found'] = { release: [], spare: [] }
     const facts: Round = {
       policy,
@@ -259,7 +258,6 @@ export class KeepReconciler {
     this.#pacedMs = nowMs + Math.min(pace.maxWaitMs, (nowMs - facts.nowMs) / pace.maxShare)
     const copiesOf = (some: readonly string[]) => some.flatMap((name) => local.copy(name) ?? [])
     await this.#keeper.release(copiesOf(found.release), copiesOf(found.spare))
-    await this.#keeper.endExposure()
     if (this.#needsSweep) await this.#options.sweep()
     this.#needsSweep = false
   }
@@ -296,7 +294,7 @@ export class KeepReconciler {
 
   #planImage(name: string, round: Round): void {
     const { local, isDamaged } = this.#options
-    const { found, nowMs, wallMs } = round
+    const { found, policy, nowMs, wallMs } = round
     const [copy, wanted] = [local.copy(name), this.#wanted.images.get(name)]
     const known = copy ?? wanted
     this.#announcer.copy(name)
@@ -308,7 +306,7 @@ export class KeepReconciler {
     const image = [wanted, tracked.heard].reduce<KeptImage>((a, b) => (b ? mergeKept(a, b) : a), known)
     const blobs = copy ? local.contentOf(copy).blobs : []
     const masked = copy ? round.masked(copy, blobs) : []
-    const isExposed = copy !== undefined && this.#keeper.noteExposure(copy, masked)
+    if (copy) this.#keeper.exposures.update(copy, masked)
     const held = copy && { copy, ...local.tagsOf(copy), isIntact: !isDamaged(copy), masks: masksOf(masked) }
     const [isMoving, runsHere] = [this.#keeper.isMoving(name), this.#running?.has(image.digest) === true]
     const { view: cluster, inputs } = recordInputs(round.cluster, image)
@@ -317,16 +315,15 @@ export class KeepReconciler {
     if (!plan.isShort || keepers.length !== tracked.memory.keepers.length || isMoving !== tracked.isMoving)
       tracked.search = undefined
     Object.assign(tracked, { memory, isMoving })
-    const { used } = round.policy
     const times = [memory.releaseAtMs, memory.absentUntilMs, memory.mayRunUntilMs]
     if (change !== undefined) times.push(nowMs + pace.maxWaitMs)
     const result: Result = { dueMs: Math.min(...times.filter((dueMs) => dueMs > nowMs)) }
     tracked.result = result
-    if (used && keepers.length === 0 && expiryOf(used, image.lastUsedMs) > wallMs) result.unkept = image
+    if (policy.used && !keepers[0] && expiryOf(policy.used, image.lastUsedMs) > wallMs) result.unkept = image
     if (change === undefined) tracked.heard = undefined
     else if (typeof change === 'string') found[change].push(name)
     else this.#keeper.update(change.copy, change.tags, masked)
-    if (isExposed) result.exposed = image
+    if (this.#keeper.exposures.has(name)) result.exposed = image
     if (wanted !== undefined && plan.outdated.length > 0)
       round.requests.report(tracked, wanted, plan.outdated)
     if (plan.isShort && terms !== undefined) {

@@ -6,7 +6,7 @@ import type { Logger } from '../../base/core/ports.ts'
 import { within } from '../../base/system/within.ts'
 import type { OpenImages } from './open-images.ts'
 import { blockedBy, type NamespaceDecision, noPod, type OutageProof } from './outage-decision.ts'
-import type { RefusedPulls } from './refused-pulls.ts'
+import type { PullOutcomes } from './pull-outcomes.ts'
 import type { ImageAccess, ImageFacts } from './rules/image-access.ts'
 import { podsWithoutServerError } from './rules/pull-errors.ts'
 import {
@@ -56,7 +56,7 @@ export interface NamespaceAccessOptions {
   readonly standalone: StandaloneFacts
   readonly suspensions: Pick<Suspensions, 'has'>
   /** Undefined outside a pod. */
-  readonly refusals: Pick<RefusedPulls, 'began' | 'ended' | 'observe'> | undefined
+  readonly refusals: Pick<PullOutcomes, 'began' | 'ended' | 'observe'> | undefined
   /** The URL of the manifest at the registry's last host. Never rejects. */
   readonly manifestUrl: (name: PulledName) => Promise<URL | undefined>
   /** Undefined outside a pod. */

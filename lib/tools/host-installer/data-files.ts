@@ -27,6 +27,7 @@ const stateFiles = anyOf(
   'node-password',
   'public-images',
   'quarantine',
+  'refused-pulls',
   'registries',
   'registry-rates',
   'tag-notes',

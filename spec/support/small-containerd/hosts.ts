@@ -51,7 +51,8 @@ function hostAt(url: string, { credentials, ...options }: HostOptions): Registry
 }
 
 /** A registry over plain HTTP. */
-export const plainHost = (url: string): RegistryHost => hostAt(`${url}/v2`, {})
+export const plainHost = (url: string, credentials?: string): RegistryHost =>
+  hostAt(`${url}/v2`, { credentials })
 
 interface HostTable {
   readonly capabilities?: readonly string[]

@@ -74,6 +74,8 @@ export class TestNode {
   readonly configFile: string
   readonly containerd: SmallContainerd
   readonly log = recordingLog()
+  /** False makes it start without the permission to list pods. */
+  listsPods = true
   readonly #place: NodePlace
   #running: RunningNode | undefined
   #config: NodeConfig | undefined
@@ -148,7 +150,8 @@ export class TestNode {
   async start(): Promise<void> {
     const { configFile, name, log } = this
     const { role } = this.#place
-    const listPods = podLister(createPodClient(process.env), name, new AbortController().signal)
+    const { signal } = new AbortController()
+    const listPods = this.listsPods ? podLister(createPodClient(process.env), name, signal) : undefined
     this.#running = await startNode(await this.#readConfig(), log, { configFile, role, listPods })
     await this.#running.whenReady({ signal: AbortSignal.timeout(waits.timeoutMs) })
   }

@@ -54,6 +54,8 @@ export async function startRegistry() {
     },
     /** How often it has received a request for this blob. */
     downloadsOf: (digest: Digest) => seen.filter(({ what }) => what === `GET blobs/${digest}`).length,
+    manifestDownloadsOf: ({ root }: PushedImage) =>
+      seen.filter(({ what }) => what === `GET manifests/${root.digest}`).length,
     [Symbol.dispose]: () => server.close().closeAllConnections(),
   }
 

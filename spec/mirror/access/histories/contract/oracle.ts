@@ -51,6 +51,8 @@ export class Oracle {
   readonly #everImported: (Tag & Build)[] = []
   readonly #tags = new HeldTags()
   readonly #runs: (Build & Pick<Pull, 'namespace'>)[] = []
+  /** `NAMESPACE REPOSITORY` */
+  readonly #suspended = new Set<string>()
   #copies: Copy[] = []
   #endpoints: Endpoints = 'registry'
   #state: RegistryState = 'up'
@@ -104,6 +106,21 @@ export class Oracle {
     if (cluster === (imported ?? resolved)) return undefined
     if (control !== undefined || cluster !== held) return 'wrong-image'
     return isOwn || this.isOpen({ repository: pull.repository, build: cluster }) ? undefined : 'leak'
+  }
+
+  /** A registry's refusal of a held name suspends the namespace's records in the repository, and a pull that it accepts restores them. */
+  attempted(pull: Pull, { resolved }: Observed, cluster: Outcome): void {
+    const key = `${pull.namespace} ${pull.repository}`
+    if (resolved !== undefined && cluster !== undefined) this.#suspended.delete(key)
+    if (resolved !== undefined || cluster !== undefined) return
+    const ofRepository = ({ repository }: Pick<Build, 'repository'>) => repository === pull.repository
+    const isHeld =
+      'tag' in pull
+        ? this.#tags.newest(pull) !== undefined
+        : this.#copies.some((copy) => sameBuild(copy, pull))
+    const hasRecord = this.#runs.some((run) => run.namespace === pull.namespace && ofRepository(run))
+    if (isHeld && hasRecord && ['up', 'quota', 'broken-tokens', 'forbidden'].includes(this.#state))
+      this.#suspended.add(key)
   }
 
   /** A pull while Starling was stopped. */
@@ -166,6 +183,7 @@ export class Oracle {
   /** The newest build that the pod's namespace has run under that name. A registry that responds still decides. */
   #ownBuild(pull: Pull): Outcome {
     if (!['failing', 'unreachable', 'maintenance'].includes(this.#state)) return undefined
+    if (this.#suspended.has(`${pull.namespace} ${pull.repository}`)) return undefined
     const builds = this.#runs.flatMap((run) =>
       run.namespace === pull.namespace && run.repository === pull.repository ? run.build : [],
     )

@@ -211,6 +211,7 @@ class ContractHistory {
       build = await this.#pullOn(pull.node, pull)
     } else if (hasEndedEarly && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
     const violation = this.#oracle.judge(pull, observed, build) ?? compareFailures(failures, hasEndedEarly)
+    this.#oracle.attempted(pull, observed, build)
     if (build === undefined || violation !== undefined) return { violation, build }
     const wasChecked =
       'tag' in pull &&

@@ -79,6 +79,7 @@ export async function startSimulatedContract(
     ),
   )
   let stagedCount = 0
+  let podCount = 0
 
   function setName(
     store: SimulatedStore,
@@ -131,12 +132,19 @@ export async function startSimulatedContract(
   const pull: ContractWorld['pull'] = async (node, name, hasSecret, { namespace, isRevoked } = {}) => {
     const hasCredentials = hasSecret && !isRevoked
     const store = node === 'control' ? new SimulatedStore() : nodes.node(node).store
-    const pod = { uid: '', pullSecrets: ['pull'], isFinished: false, images: [{ name, isAwaited: true }] }
+    const pod = {
+      uid: `pod-${++podCount}`,
+      pullSecrets: ['pull'],
+      isFinished: false,
+      images: [{ name, isAwaited: true }],
+    }
     store.pods = namespace === undefined ? [] : [{ ...pod, namespace, name: 'pod', pullErrors: [] }]
     const { repository, tag = '', digest } = parseReference(name)
     const target = (await fetch(node, repository, digest ?? tag, hasCredentials, 'resolve'))?.descriptor
       .digest
-    if (target === undefined) return undefined
+    // The other nodes learn of a refusal.
+    if (target === undefined)
+      return namespace && node !== 'control' ? announce().then(() => undefined) : undefined
     if (target === page.descriptor.digest) {
       const claim = { lost: [], isPage: true }
       if (node !== 'control')

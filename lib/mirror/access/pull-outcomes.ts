@@ -20,7 +20,7 @@ const statusMs = 30_000
 const maxPullMs = 1_800_000
 const maxPulls = 256
 
-export interface RefusedPullsOptions {
+export interface PullOutcomesOptions {
   readonly suspensions: Pick<Suspensions, 'has' | 'hasAny' | 'eventOf' | 'record' | 'suspect'>
   readonly hasRecord: (account: Account) => boolean
   readonly listPods: ListPods
@@ -28,7 +28,7 @@ export interface RefusedPullsOptions {
 }
 
 /** A pod whose pull may have been refused. */
-interface Failure {
+interface PodRefusal {
   readonly name: PulledName
   readonly uid: string
   readonly refusal: AccountEvent
@@ -40,8 +40,10 @@ interface Failure {
 }
 
 /** A pull that was left to the registry, and has not failed so far. */
-interface Attempt {
+interface OpenPull {
   readonly name: PulledName
+  /** The users that were waiting for the image. */
+  userIds: readonly string[]
   /** The suspended pods whose start would show that the registry has accepted their secrets. */
   pods: readonly PodFacts[]
   isUnambiguous: boolean
@@ -60,17 +62,17 @@ const imagesOf = ({ images }: PodFacts, name: PulledName) =>
 const demandsLogin = (check: TagCheck) =>
   (check.state === 'refused' || check.state === 'missing') && check.page === undefined && check.hasLogin
 
-export class RefusedPulls {
-  readonly #options: RefusedPullsOptions
+export class PullOutcomes {
+  readonly #options: PullOutcomesOptions
   /** By pod and name. */
-  readonly #failures = createLru<string, Failure>(maxPulls)
+  readonly #failures = createLru<string, PodRefusal>(maxPulls)
   /** By name. */
-  readonly #attempts = createLru<string, Attempt>(maxPulls)
+  readonly #attempts = createLru<string, OpenPull>(maxPulls)
   /** The failures whose pods are being listed. The kubelet's attempt with the next secret can overtake them. */
   readonly #noting = new Set<Promise<void>>()
   #timer: NodeJS.Timeout | undefined
 
-  constructor(options: RefusedPullsOptions) {
+  constructor(options: PullOutcomesOptions) {
     this.#options = options
   }
 
@@ -78,15 +80,16 @@ export class RefusedPulls {
   async began(name: PulledName): Promise<void> {
     const { suspensions, clock } = this.#options
     if (!suspensions.hasAny(name) && this.#noting.size === 0) return
-    const attempt: Attempt = {
+    const attempt: OpenPull = {
       name,
+      userIds: [],
       pods: [],
       isUnambiguous: false,
       untilMs: clock.monotonicMs() + maxPullMs,
     }
     this.#attempts.set(keyOf(name), attempt)
     const [{ waiting, isUnambiguous }] = await Promise.all([this.#pullers(name), ...this.#noting])
-    attempt.isUnambiguous = isUnambiguous
+    Object.assign(attempt, { isUnambiguous, userIds: waiting.map(userIdOf) })
     // A pod that need not pull can also start from the image that another user has just pulled to its node.
     attempt.pods = waiting.filter(
       (pod) =>
@@ -164,7 +167,7 @@ export class RefusedPulls {
     this.#announce()
   }
 
-  #succeeded(attempt: Attempt, pods: readonly PodFacts[]): void {
+  #succeeded(attempt: OpenPull, pods: readonly PodFacts[]): void {
     const { suspensions } = this.#options
     for (const pod of pods) suspensions.record(suspensions.eventOf(accountOf(attempt.name, pod), 'success'))
     attempt.pods = attempt.pods.filter((pod) => !pods.includes(pod))
@@ -200,8 +203,9 @@ export class RefusedPulls {
     const nowMs = clock.monotonicMs()
     for (const [key, { name, isSuspected, refusal, untilMs }] of [...this.#failures]) {
       if (nowMs < untilMs) continue
-      // The pod may have been deleted before its status showed a result. Only a later attempt that has not failed disproves the refusal.
-      if (isSuspected && !this.#attempts.has(keyOf(name))) suspensions.record(refusal)
+      // The pod may have been deleted before its status showed a result. Only its user's later attempt, if that has not failed, disproves the refusal.
+      const isRetried = this.#attempts.peek(keyOf(name))?.userIds.includes(refusal.userId)
+      if (isSuspected && !isRetried) suspensions.record(refusal)
       this.#failures.delete(key)
     }
     for (const [key, { untilMs }] of [...this.#attempts]) if (nowMs >= untilMs) this.#attempts.delete(key)

@@ -1,0 +1,223 @@
+import assert from 'node:assert/strict'
+import { it, type TestContext } from 'node:test'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import type { StoreChange } from '../../../lib/base/core/content-store.ts'
+import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
+import { PullOutcomes } from '../../../lib/mirror/access/pull-outcomes.ts'
+import { type AccountEvent, Suspensions } from '../../../lib/mirror/access/suspensions.ts'
+import { type Announcements, announcementsOf, fakeAnnouncing } from '../../support/fake-cluster.ts'
+import { digest, failed, held, idOf, image, listing, pod, running } from './namespace-decisions.ts'
+
+const name = { registry: held.registry, repository: held.repository, reference: held.reference }
+const accountOf = (namespace: string) => ({
+  registry: name.registry,
+  repository: name.repository,
+  userId: idOf(namespace),
+})
+const demandsLogin: TagCheck = { state: 'refused', hasCredentials: false, hasLogin: true }
+const periodMs = 86_400_000
+const stored = {
+  type: 'image-put',
+  image: { namespace: 'k8s.io', name: 'docker.io/shop/api:latest', target: digest },
+  blobs: [],
+} as unknown as StoreChange
+const withError = (namespace: string, message: string) =>
+  pod(namespace, undefined, {
+    containerStatuses: [
+      { name: 'app', state: { waiting: { reason: 'ErrImagePull', message: `${image}: ${message}` } } },
+    ],
+  })
+const hidden = (namespace: string) => withError(namespace, '424 not found, or not authorized at docker.io')
+
+async function startCluster(t: TestContext) {
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const state = { nowMs: 1.8e12, pods: [] as object[], hasRecord: true }
+  const live = new Set<Announcements>()
+  const files = new Map<string, readonly AccountEvent[]>()
+
+  async function start(node: string, skewMs = 0) {
+    const own = announcementsOf(node)
+    const clock = { wallMs: () => state.nowMs + skewMs, monotonicMs: () => state.nowMs }
+    const hasRecord = () => state.hasRecord
+    const suspensions = new Suspensions({
+      catalog: { ...fakeAnnouncing(own, () => [...live]), registries: () => [name.registry] },
+      hasRecord,
+      periodMs: () => periodMs,
+      file: {
+        load: async () => files.get(node),
+        save: async (events) => void files.set(node, events()),
+        settled: async () => {},
+      },
+      clock,
+    })
+    live.add(own)
+    await suspensions.start()
+    await suspensions.stop()
+    const pulls = new PullOutcomes({ suspensions, hasRecord, listPods: listing(() => state.pods), clock })
+    return { suspensions, pulls, stop: () => live.delete(own) }
+  }
+
+  const [own, peer] = [await start('own'), await start('peer')]
+  async function pass(durationMs: number, pods = state.pods): Promise<void> {
+    state.pods = pods
+    for (let passedMs = 0; passedMs < durationMs; passedMs += 2_000) {
+      state.nowMs += 2_000
+      t.mock.timers.tick(2_000)
+      await nextTurn()
+    }
+  }
+  /** One attempt of containerd, which fails at the registry. */
+  async function fail(pods: object[], { check = demandsLogin, isHeld = true, node = own } = {}) {
+    state.pods = pods
+    await node.pulls.began(name)
+    node.pulls.ended(name)
+    await node.pulls.failed(name, check, isHeld)
+  }
+  const suspended = (node = peer) => ['shop', 'bank'].filter((one) => node.suspensions.has(accountOf(one)))
+  return { state, start, own, peer, pass, fail, suspended }
+}
+
+for (const [title, before, options, after, atOnce, later] of [
+  ['a refusal', [pod('shop')], {}, [failed('shop', 401)], ['shop'], ['shop']],
+  ['a refusal of a pod that is deleted', [pod('shop')], {}, [], ['shop'], ['shop']],
+  [
+    'a refusal by a token service',
+    [pod('shop'), pod('bank')],
+    {},
+    [hidden('shop'), pod('bank')],
+    [],
+    ['shop'],
+  ],
+  [
+    'a refusal beside a pod that starts',
+    [pod('shop'), pod('bank')],
+    {},
+    [running('shop'), failed('bank', 403)],
+    [],
+    ['bank'],
+  ],
+  ['a refusal of a new tag', [pod('shop')], { isHeld: false }, [failed('shop', 401)], [], ['shop']],
+  ['a wrong tag', [pod('shop')], { isHeld: false }, [hidden('shop')], [], []],
+  ['a further secret that works', [pod('shop')], {}, [running('shop')], ['shop'], []],
+  ["an account's rate limit", [pod('shop')], {}, [failed('shop', 429)], ['shop'], []],
+  ['a server error after the login', [pod('shop')], {}, [failed('shop', 503)], ['shop'], []],
+  ['a rate limit', [pod('shop')], { check: { state: 'down', problem: '', hasLogin: true } }, [], [], []],
+  ['a firewall', [pod('shop')], { check: { state: 'refused', hasCredentials: false } }, [], [], []],
+  ['a web page', [pod('shop')], { check: { ...demandsLogin, page: digest } as TagCheck }, [], [], []],
+] satisfies [string, object[], { check?: TagCheck; isHeld?: boolean }, object[], string[], string[]][])
+  it(`${title} suspends ${later.join() || 'no namespace'}`, async (t) => {
+    const { fail, pass, suspended } = await startCluster(t)
+    await fail(before, options)
+    assert.deepEqual(suspended(), atOnce)
+    await pass(60_000, after)
+    assert.deepEqual(suspended(), later)
+  })
+
+it('a namespace without a record needs no suspension', async (t) => {
+  const { state, fail, suspended } = await startCluster(t)
+  state.hasRecord = false
+  await fail([failed('shop', 401)])
+  assert.deepEqual(suspended(), [])
+})
+
+it('a later server error does not undo a refusal', async (t) => {
+  const { fail, pass, suspended } = await startCluster(t)
+  await fail([failed('shop', 401)])
+  await fail([failed('shop', 503)])
+  await pass(60_000)
+  assert.deepEqual(suspended(), ['shop'])
+})
+
+it('a short job whose second secret works is not suspended', async (t) => {
+  const { own, fail, pass, suspended } = await startCluster(t)
+  await fail([pod('shop')])
+  await own.pulls.began(name)
+  await pass(60_000, [])
+  assert.deepEqual(suspended(), [])
+})
+
+it("another namespace's successful pull does not disprove the refusal of a deleted pod", async (t) => {
+  const { state, own, fail, pass, suspended } = await startCluster(t)
+  await fail([pod('shop')])
+  state.pods = [pod('bank')]
+  await own.pulls.began(name)
+  await pass(60_000, [running('bank')])
+  assert.deepEqual(suspended(), ['shop'])
+})
+
+const always = (status = {}) =>
+  pod('shop', { containers: [{ name: 'app', image, imagePullPolicy: 'Always' }] }, status)
+const killed = pod('shop', { containers: [{ name: 'app', image }], restartPolicy: 'Never' } as object, {
+  phase: 'Failed',
+  containerStatuses: [{ name: 'app', state: { terminated: { exitCode: 137 } } }],
+})
+
+for (const [title, pulling, event, after, isEnded] of [
+  ['its pull stores the image', [pod('shop')], 'stored', [], true],
+  ['its pod starts after a pull', [pod('shop')], undefined, [running('shop')], true],
+  [
+    'its pod must pull, and starts beside another',
+    [always(), pod('bank')],
+    undefined,
+    [always(running('shop').status)],
+    true,
+  ],
+  [
+    "its pod starts from another namespace's pull",
+    [pod('shop'), pod('bank')],
+    'stored',
+    [running('shop')],
+    false,
+  ],
+  ['another namespace pulls while its pod must pull', [always(), pod('bank')], 'stored', [always()], false],
+  ['its pod starts without a pull', undefined, undefined, [running('shop')], false],
+  ['the cluster serves its pull', [pod('shop')], 'ended', [running('shop')], false],
+  ['its pod is deleted during the pull', [pod('shop')], undefined, [killed], false],
+] satisfies [string, object[] | undefined, string | undefined, object[], boolean][])
+  it(`a suspension ${isEnded ? 'ends' : 'stays'} if ${title}, on a node whose clock is behind`, async (t) => {
+    const { state, start, fail, pass, suspended } = await startCluster(t)
+    await fail([failed('shop', 401)])
+    const { pulls } = await start('late', -3_600_000)
+    state.pods = pulling ?? []
+    if (pulling) await pulls.began(name)
+    if (event === 'stored') pulls.storeChanged(stored)
+    if (event === 'ended') pulls.ended(name)
+    await pass(4_000, after)
+    assert.deepEqual(suspended(), isEnded ? [] : ['shop'])
+  })
+
+it('a suspension outlasts its node on the keepers of the record, and their restarts', async (t) => {
+  const { start, own, peer, fail, suspended } = await startCluster(t)
+  await fail([failed('shop', 401)])
+  peer.suspensions.followRecords(() => [accountOf('shop'), accountOf('bank')])
+  peer.suspensions.repeat()
+  own.stop()
+  peer.stop()
+  const other = await start('other')
+  assert.deepEqual(suspended(other), [])
+  await start('peer')
+  assert.deepEqual(suspended(other), ['shop'])
+})
+
+it('a success outlasts its node too, and a restart confirms a suspicion', async (t) => {
+  const { start, own, peer, fail, suspended } = await startCluster(t)
+  await fail([pod('shop')])
+  own.stop()
+  const restarted = await start('own')
+  assert.deepEqual(suspended(), ['shop'])
+  peer.suspensions.record(peer.suspensions.eventOf(accountOf('shop'), 'success'))
+  restarted.suspensions.repeat()
+  peer.stop()
+  assert.deepEqual([suspended(restarted), restarted.suspensions.hasAny(name)], [[], false])
+})
+
+it('a suspension lasts for the period, and then as long as the record', async (t) => {
+  const { state, own, fail, suspended } = await startCluster(t)
+  await fail([failed('shop', 401)])
+  const after = (durationMs: number, hasRecord: boolean) => {
+    Object.assign(state, { nowMs: state.nowMs + durationMs, hasRecord })
+    own.suspensions.repeat()
+    return suspended().length
+  }
+  assert.deepEqual([after(periodMs / 2, false), after(periodMs, true), after(0, false)], [1, 1, 0])
+})
