@@ -6,15 +6,19 @@ import { appendFile, cp, mkdir, readFile, rename, rm, symlink, writeFile } from 
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
+import { recordedCerts, restoreCerts } from '../adapters/hosts-toml/recorded-certs.ts'
 import { eventually } from '../support/eventually.ts'
 import { hasProblem, problemCodesOf } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
-import { release0130, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { registry, skipLab } from './containerd-lab.ts'
 import { operatorLab, waits } from './hosts-operator-lab.ts'
 import { pull } from './private-lab.ts'
+
+/** The hosts.toml files of these releases name TLS material in `certs.d`, which their conversion removes. */
+const withOwnTls = ['52a11e0d', 'a73cf0fb', '5b58b9fd', 'b616958a']
 
 for (const release of skipLab === false ? await testedReleases() : []) {
   describe(`with containerd ${release.series}`, { skip: release.skip }, () => {
@@ -119,24 +123,24 @@ for (const release of skipLab === false ? await testedReleases() : []) {
       assert.equal(globSync('_starling-kept.*/hosts.toml.bak', { cwd: at() }).length, 1)
     })
 
-    it('repairs the directory of 0.13.0 that has a copy of its hosts.toml', {
-      skip: skipWithoutReleased(release0130),
-    }, async () => {
-      await starling().stop()
-      await rename(at(registry), at('_default'))
-      await writeFile(at('_default', 'hosts.toml'), ownFile('password-0').replace(/^server.*/, ''))
-      starling().bin = await releasedBin(release0130)
-      await starling().start()
-      await eventually(hasMirror, waits)
-      await cp(file(), `${file()}.bak`)
-      await eventually(() => !textAt(file()).includes(cacheOrigin()), waits)
-      await starling().stop()
-      assert.deepEqual(await passwordsOfPull(), [])
-      starling().bin = starlingBin
-      await starling().start()
-      await eventually(() => hasMirror() && (statSync(at(registry)).mode & 0o777) === 0o755, waits)
-      assert.deepEqual(await passwordsOfPull(), ['password-0'])
-    })
+    for (const recorded of recordedCerts.filter(
+      ({ release, before }) => withOwnTls.includes(release) && `${registry}/hosts.toml` in before,
+    ))
+      it(`no pull fails while the node converts ${recorded.name} of ${recorded.release}`, async () => {
+        await starling().stop()
+        await rm(at(), { recursive: true })
+        await restoreCerts(at(), recorded, {
+          dir: starling().dir,
+          mirror: new URL(starling().registryUrl).host,
+        })
+        await whilePulling(async () => {
+          await starling().start()
+          await pullFromPeer()
+          await starling().stop()
+        })
+        assert.equal(textAt(file()), recorded.before[`${registry}/hosts.toml`]?.text)
+        assert.doesNotMatch(allText(), /PRIVATE KEY|starling/)
+      })
 
     it("reports a discarded edit until the operator's own line changes", async () => {
       const lines = textAt(file()).split('\n')

@@ -5,8 +5,8 @@ import { ContainerdClient } from '../../lib/adapters/stores/containerd/client.ts
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { release0110, releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { starlingBin } from '../support/starling-program.ts'
+import { restoreFiles } from '../support/recorded-files.ts'
+import { recordedCluster, restoreNode, skipRecordedImages } from '../support/recorded-nodes.ts'
 import { type LabNode, skipLab, waitHolders } from './containerd-lab.ts'
 import { type ImportLab, listImports, nameOf, pull, startImportLab } from './import-lab.ts'
 import { run } from './private-auto-nodes.ts'
@@ -40,17 +40,11 @@ async function succeedOn({ starling }: LabNode, ...args: string[]): Promise<void
   assert.equal(code, 0, stderr)
 }
 
-describe('the spellings of Docker Hub', { skip: skipLab || skipWithoutReleased(release0110) }, () => {
+describe('the spellings of Docker Hub', { skip: skipLab }, () => {
   const undo = new AsyncDisposableStack()
   let imports: ImportLab
   let first: LabNode
   let second: LabNode
-
-  async function restart(node: LabNode, bin: string): Promise<void> {
-    await imports.setRunning(node, false)
-    node.starling.bin = bin
-    await imports.setRunning(node, true)
-  }
 
   before(async () => {
     imports = await startImportLab(undo, { nodes: 2, smallNodes: [], mirrors: ['*'] })
@@ -92,24 +86,30 @@ describe('the spellings of Docker Hub', { skip: skipLab || skipWithoutReleased(r
     for (const node of [first, second]) await criFinds(node, image, name)
   })
 
-  it('name one import of the cluster, also one of 0.11.0 and during the upgrade', async () => {
+  it('name one import of the cluster, also one that 0.11.0 has stored', {
+    skip: skipRecordedImages,
+  }, async () => {
     const [spelled, canonical] = ['registry-1.docker.io/team/db:1', 'docker.io/team/db:1']
     async function importBuild(seed: string, name = spelled) {
       const { file, image } = await imports.archive(seed, name)
       await imports.succeed('import', file, '--copies=all', '--max-disk=100', '--node', nameOf(first))
       return image
     }
-    for (const node of [first, second]) await restart(node, await releasedBin(release0110))
-    const old = await importBuild('old')
-    await importBuild('left', `${spelled}-left`)
-    await restart(first, starlingBin)
+    // Both nodes have pinned `old` under the spelled name, and another image under that name with `-left`.
+    const old = await buildImage({ seed: 'old', layers: [{ sizeBytes: 500 }] })
+    const { nodes, configMap = {} } = recordedCluster('52a11e0d', 'imports')
+    for (const [index, recorded] of nodes.entries()) {
+      const { starling, containerd } = imports.lab.node(index)
+      await imports.wipe(imports.lab.node(index))
+      await restoreNode(recorded, { dataDir: join(starling.dir, 'data'), socket: containerd.socket })
+    }
+    await restoreFiles(join(imports.dir, 'bin', 'config-map'), configMap)
+    for (const node of [first, second]) await imports.setRunning(node, true)
     assert.equal(await pull(first, spelled), old.config.digest)
+    assert.equal((await imports.pinnedOn(old)).length, 2)
 
-    const mixed = await importBuild('mixed')
-    await criFinds(first, mixed, spelled, canonical)
-    await criFinds(second, mixed, canonical)
-    await restart(second, starlingBin)
-    await criFinds(second, mixed, spelled)
+    const next = await importBuild('next')
+    for (const node of [first, second]) await criFinds(node, next, spelled, canonical)
 
     const newest = await importBuild('newest', canonical)
     for (const node of [first, second]) await criFinds(node, newest, spelled, canonical)
@@ -117,6 +117,6 @@ describe('the spellings of Docker Hub', { skip: skipLab || skipWithoutReleased(r
     for (const node of [first, second])
       await criFinds(node, undefined, spelled, canonical, `${canonical}-left`)
     assert.deepEqual(await listImports(first), [])
-    for (const image of [old, mixed, newest]) assert.deepEqual(await imports.pinnedOn(image), [])
+    for (const image of [old, next, newest]) assert.deepEqual(await imports.pinnedOn(image), [])
   })
 })

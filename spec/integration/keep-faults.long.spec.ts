@@ -8,9 +8,8 @@ import { fastestSnapshotter } from '../support/containerd.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, buildIndex, type PlatformImage, type TestImage } from '../support/oci-image.ts'
-import { release090, releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { recordedCluster, restoreNode, skipRecordedImages } from '../support/recorded-nodes.ts'
 import { beyondGate } from '../support/scope.ts'
-import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { blobFile, type LabNode, registry, skipLab, wrongBlobs } from './containerd-lab.ts'
 import {
@@ -26,7 +25,7 @@ import {
 import { type PasswordRegistry, pull, startTokenRegistry } from './private-lab.ts'
 
 describe('kept copies after an upgrade from 0.9.0', {
-  skip: skipLab || skipWithoutReleased(release090),
+  skip: skipLab || skipRecordedImages,
 }, () => {
   const undo = new AsyncDisposableStack()
   let lab: Awaited<ReturnType<typeof startKeepLab>>
@@ -72,7 +71,7 @@ describe('kept copies after an upgrade from 0.9.0', {
     lab = await startKeepLab(undo, {
       nodes: 2,
       snapshotter: fastestSnapshotter(),
-      bin: await releasedBin(release090),
+      started: 0,
     })
     first = lab.node(0)
     second = lab.node(1)
@@ -82,14 +81,15 @@ describe('kept copies after an upgrade from 0.9.0', {
       }),
     )
     for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
-    old = await keep('team/old:1', await build('old'))
-    await pullThroughIndex(second, old)
-    await collectImages(second)
-    for (const { starling } of [second, first]) {
-      await starling.stop()
-      starling.bin = starlingBin
-      await starling.start()
+    // The first node has run this private image. The second keeps an unmasked copy, which a public index has also listed.
+    old = await buildImage({ seed: 'old', layers: [{ sizeBytes: 500 }] })
+    await lab.push('team/old:1', old)
+    for (const [index, recorded] of recordedCluster('79ecf6ef', 'kept-copies').nodes.entries()) {
+      const { socket } = lab.node(index).containerd
+      await restoreNode(recorded, { dataDir: join(lab.diskOf(index), 'data'), socket })
     }
+    assert.ok((await keptObjects(second)).includes(old.config.digest))
+    for (const { starling } of [second, first]) await starling.start()
   })
   after(() => undo.disposeAsync())
 

@@ -6,9 +6,14 @@ import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { waitHolders, waitState } from '../support/cluster/views.ts'
 import { withCluster } from '../support/cluster.ts'
+import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
-import { buildImage } from '../support/oci-image.ts'
+import { installedSettings } from '../support/installed.ts'
+import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
+import { pullSecret } from '../support/upstream-registry.ts'
+import { type LabNode, madeUp, registry, skipLab, startLab } from './containerd-lab.ts'
+import { startTokenRegistry } from './private-lab.ts'
 
 const withinMs = 30_000
 
@@ -73,3 +78,68 @@ describe('a cluster of the released version', { skip: skipWithoutReleased() }, (
     })
   })
 })
+
+for (const [title, settings] of [
+  ["each version's defaults", { private: undefined, resolveTags: undefined }],
+  ["the installer's settings", installedSettings],
+] as const)
+  it(`a rolling upgrade and its rollback fail no pull, with ${title}`, {
+    skip: skipLab || skipWithoutReleased(),
+  }, async (t) => {
+    const [released, current] = [await releasedBin(), await builtBin()]
+    await using lab = await startLab({
+      cri: true,
+      bin: released,
+      configure: (config) => ({ ...config, ...settings, manageHosts: true }),
+    })
+    await using front = await startTokenRegistry(lab)
+    for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
+    const build = (seed: string) => buildImage({ seed, layers: [{ sizeBytes: 10_000 }] })
+    const failures: string[] = []
+    let pulls = 0
+
+    async function expectPull(node: LabNode, name: string, { config }: PlatformImage, secret?: PullSecret) {
+      using cri = openCri(node.containerd.socket)
+      const version = node.starling.bin === current ? 'current' : 'released'
+      const id = await cri.pull(name, secret).catch(String)
+      if (id !== config.digest) failures.push(`${name} on ${node.starling.name} (${version}): ${id}`)
+      pulls++
+    }
+    async function pullNewImages(): Promise<void> {
+      for (const [repository, secret] of [['open/app'], ['team/app', pullSecret]] as const) {
+        const target = `${repository}:${pulls}`
+        const image = await build(target)
+        await lab.push(target, image)
+        await Promise.all(lab.nodes.map((node) => expectPull(node, `${registry}/${target}`, image, secret)))
+      }
+    }
+    /** Only peers have these images. */
+    async function pullImports(step: number): Promise<void> {
+      for (const [index, holder] of lab.nodes.entries()) {
+        const [name, other] = [`${madeUp}/app-${index}:${step}`, lab.node((index + 1) % lab.nodes.length)]
+        const image = await build(name)
+        await lab.import(index, name, image)
+        await waitHolders([other.starling], name, [holder.starling], withinMs)
+        await expectPull(other, name, image)
+      }
+    }
+
+    const steps = [current, released].flatMap((bin) => lab.nodes.map((node) => [node, bin] as const))
+    for (const [step, [{ starling }, bin]] of steps.entries()) {
+      let isRestarting = true
+      const restart = async () => {
+        await starling.stop()
+        starling.bin = bin
+        await starling.start()
+        await lab.cluster.waitWhole()
+      }
+      const keepPulling = async () => {
+        while (isRestarting) await pullNewImages()
+        await pullNewImages()
+      }
+      await Promise.all([keepPulling(), restart().finally(() => (isRestarting = false))])
+      await pullImports(step)
+    }
+    assert.deepEqual(failures, [])
+    t.diagnostic(`${pulls} pulls`)
+  })

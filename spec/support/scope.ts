@@ -9,7 +9,7 @@ export const deferral = 'runs with --release'
 
 export const isGate = process.env[gateVariable] === '1'
 
-/** For the `skip` option of a test that repeats another with an older release, mode or containerd. */
+/** For the `skip` option of a test that repeats another with the last release, another mode or an older containerd. */
 export const beyondGate: string | false = isGate && deferral
 
 /** Every containerd version, or in the gate only the newest one that is available. */
