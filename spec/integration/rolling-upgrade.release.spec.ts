@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
-import { describe, it } from 'node:test'
+import { describe, it, type TestContext } from 'node:test'
 import { builtBin } from '../support/built.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
@@ -13,7 +13,7 @@ import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type LabNode, madeUp, registry, skipLab, startLab } from './containerd-lab.ts'
-import { startTokenRegistry } from './private-lab.ts'
+import { setPrivate, startTokenRegistry } from './private-lab.ts'
 
 const withinMs = 30_000
 
@@ -79,53 +79,53 @@ describe('a cluster of the released version', { skip: skipWithoutReleased() }, (
   })
 })
 
-for (const [title, settings] of [
-  ["each version's defaults", { private: undefined, resolveTags: undefined }],
-  ["the installer's settings", installedSettings],
-] as const)
-  it(`a rolling upgrade and its rollback fail no pull, with ${title}`, {
-    skip: skipLab || skipWithoutReleased(),
-  }, async (t) => {
-    const [released, current] = [await releasedBin(), await builtBin()]
-    await using lab = await startLab({
-      cri: true,
-      bin: released,
-      configure: (config) => ({ ...config, ...settings, manageHosts: true }),
-    })
-    await using front = await startTokenRegistry(lab)
-    for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
-    const build = (seed: string) => buildImage({ seed, layers: [{ sizeBytes: 10_000 }] })
-    const failures: string[] = []
-    let pulls = 0
+/** Three nodes of the last release, with containerd. The repositories under `team` are private. */
+async function startUpgradeLab(t: TestContext, settings: object) {
+  const [released, current] = [await releasedBin(), await builtBin()]
+  const undo = new AsyncDisposableStack()
+  t.after(() => undo.disposeAsync())
+  const configure = (config: object) => ({ ...config, ...settings, manageHosts: true })
+  const lab = undo.use(await startLab({ cri: true, bin: released, configure }))
+  const front = undo.use(await startTokenRegistry(lab))
+  for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
+  const build = (seed: string) => buildImage({ seed, layers: [{ sizeBytes: 10_000 }] })
+  const failures: string[] = []
+  let images = 0
 
-    async function expectPull(node: LabNode, name: string, { config }: PlatformImage, secret?: PullSecret) {
-      using cri = openCri(node.containerd.socket)
-      const version = node.starling.bin === current ? 'current' : 'released'
-      const id = await cri.pull(name, secret).catch(String)
-      if (id !== config.digest) failures.push(`${name} on ${node.starling.name} (${version}): ${id}`)
-      pulls++
+  async function expectPull(node: LabNode, name: string, { config }: PlatformImage, secret?: PullSecret) {
+    using cri = openCri(node.containerd.socket)
+    const version = node.starling.bin === current ? 'current' : 'released'
+    const id = await cri.pull(name, secret).catch(String)
+    if (id !== config.digest) failures.push(`${name} on ${node.starling.name} (${version}): ${id}`)
+  }
+
+  async function pullNewImages(): Promise<void> {
+    for (const [repository, secret] of [['open/app'], ['team/app', pullSecret]] as const) {
+      const target = `${repository}:${images++}`
+      const image = await build(target)
+      await lab.push(target, image)
+      await Promise.all(lab.nodes.map((node) => expectPull(node, `${registry}/${target}`, image, secret)))
     }
-    async function pullNewImages(): Promise<void> {
-      for (const [repository, secret] of [['open/app'], ['team/app', pullSecret]] as const) {
-        const target = `${repository}:${pulls}`
-        const image = await build(target)
-        await lab.push(target, image)
-        await Promise.all(lab.nodes.map((node) => expectPull(node, `${registry}/${target}`, image, secret)))
-      }
-    }
-    /** Only peers have these images. */
-    async function pullImports(step: number): Promise<void> {
-      for (const [index, holder] of lab.nodes.entries()) {
-        const [name, other] = [`${madeUp}/app-${index}:${step}`, lab.node((index + 1) % lab.nodes.length)]
-        const image = await build(name)
-        await lab.import(index, name, image)
+  }
+
+  /** Imports an image on each node, under a fictitious registry. The returned function pulls each one on the next node. */
+  async function importImages(): Promise<() => Promise<void>> {
+    const pulls: (() => Promise<void>)[] = []
+    for (const [index, holder] of lab.nodes.entries()) {
+      const [name, other] = [`${madeUp}/app:${images++}`, lab.node((index + 1) % lab.nodes.length)]
+      const image = await build(name)
+      await lab.import(index, name, image)
+      pulls.push(async () => {
         await waitHolders([other.starling], name, [holder.starling], withinMs)
         await expectPull(other, name, image)
-      }
+      })
     }
+    return async () => void (await Promise.all(pulls.map((pull) => pull())))
+  }
 
-    const steps = [current, released].flatMap((bin) => lab.nodes.map((node) => [node, bin] as const))
-    for (const [step, [{ starling }, bin]] of steps.entries()) {
+  /** Restarts one node at a time with another program, while all nodes pull from the registry. */
+  async function rollOut(bin: string, afterEach = async () => {}): Promise<void> {
+    for (const { starling } of lab.nodes) {
       let isRestarting = true
       const restart = async () => {
         await starling.stop()
@@ -138,8 +138,39 @@ for (const [title, settings] of [
         await pullNewImages()
       }
       await Promise.all([keepPulling(), restart().finally(() => (isRestarting = false))])
-      await pullImports(step)
+      await afterEach()
     }
+  }
+  return { nodes: lab.nodes, released, current, failures, importImages, rollOut }
+}
+
+describe('a rolling upgrade and its rollback', { skip: skipLab || skipWithoutReleased() }, () => {
+  const unset = { private: undefined, resolveTags: undefined }
+
+  // A node of 0.14.0 without `private` records no imports, so an upgraded node cannot tell its imports from private images.
+  it("fail no pull from a registry with each version's defaults, and keep the imports", async (t) => {
+    const { released, current, failures, importImages, rollOut } = await startUpgradeLab(t, unset)
+    const [pullUpgraded, pullRolledBack] = [await importImages(), await importImages()]
+    await rollOut(current)
+    await pullUpgraded()
+    await rollOut(released)
+    await pullRolledBack()
     assert.deepEqual(failures, [])
-    t.diagnostic(`${pulls} pulls`)
   })
+
+  for (const [title, settings, first] of [
+    ["with the installer's settings", installedSettings, undefined],
+    ['if the hosts first adopt the new defaults', unset, { resolveTags: 'current' }],
+  ] as const)
+    it(`fail no pull, also of an import, ${title}`, async (t) => {
+      const { nodes, released, current, failures, importImages, rollOut } = await startUpgradeLab(t, settings)
+      let pullImports = await importImages()
+      if (first) for (const { starling } of nodes) await setPrivate(starling, 'credentials', first)
+      for (const bin of [current, released])
+        await rollOut(bin, async () => {
+          await pullImports()
+          pullImports = await importImages()
+        })
+      assert.deepEqual(failures, [])
+    })
+})

@@ -12,8 +12,7 @@ import { standInOf } from './hosts-originals.ts'
 import { isAbandoned, removeAtomically, scratchOwner } from './hosts-scratch.ts'
 import { returnEntries } from './ignored-files.ts'
 import { standInTarget } from './link-paths.ts'
-import { isSurplusBackup, mentions, openCertsDir, unusedTlsLinks } from './migration.ts'
-import { copyNames } from './mirror-files.ts'
+import { isSurplusBackup, openCertsDir, unusedTlsCopies, unusedTlsLinks } from './migration.ts'
 import { asideOwner, folderMarkerName, isBackupName } from './own-names.ts'
 import { passOnFiles } from './stand-ins.ts'
 
@@ -55,9 +54,8 @@ export async function prepareHosts(certsDir: string, disk: HostsDisk): Promise<S
  */
 export async function tidyHosts(certsDir: string, disk: HostsDisk): Promise<StarlingError[]> {
   const found = await readHosts(certsDir)
-  const unusedTls = found.some((state) => mentions(state, copyNames)) ? [] : [...copyNames]
   const present = await readdir(certsDir).catch((): string[] => [])
-  const tlsFiles = unusedTls.filter((name) => present.includes(name)).map((name) => join(certsDir, name))
+  const tlsFiles = unusedTlsCopies(found, present).map((name) => join(certsDir, name))
   const errors = await inEachFolder(certsDir, async (folder, dir) => {
     if (asideOwner(folder) !== undefined) return returnEntries(dir, disk)
     const target = standInTarget(folder)

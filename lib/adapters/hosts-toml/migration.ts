@@ -5,11 +5,13 @@
 // |--------------|--------------------------------------------------------------------------------------|
 // | Up to 0.12.0 | hosts.toml has no marks, and the operator's lines are only in a backup               |
 // | Up to 0.12.0 | Earlier backups have a numeric suffix                                                |
-// | 0.12.0       | Hard links to TLS files lie beside each hosts.toml                                   |
+// | Up to 0.14.0 | hosts.toml names copies of the node's TLS files in `certs.d`                         |
+// | 0.12.0       | Hard links to those copies lie beside each hosts.toml                                |
 // | Up to 0.13.0 | Created directories have the mode 0700                                               |
 // | 0.13.0       | A created directory is recorded as the operator's once it has a copy of a hosts.toml |
 
 import { lstat } from 'node:fs/promises'
+import { join } from 'node:path'
 import { type FolderOrigin, originOf, type ReadFile, type ReadFolder } from './folder-origin.ts'
 import type { HostsDisk } from './hosts-disk.ts'
 import type { FoundFolder } from './hosts-lookup.ts'
@@ -29,7 +31,11 @@ import { createdMarkerName, isBackupName, isOwnName, keptName } from './own-name
 import { parseToml, type TomlTable } from './toml-overlay.ts'
 
 /** The server CA, and the client certificate with its key. */
-export const tlsLinkNames = ['.starling-ca.pem', '.starling-client.pem'] as const
+const tlsCopyNames = ['.starling.ca.pem', '.starling.client.pem'] as const
+const tlsLinkNames = ['.starling-ca.pem', '.starling-client.pem'] as const
+
+/** The paths by which a hosts.toml names a copy of the node's client key. */
+export const earlierKeyFiles = (certsDir: string) => [join(certsDir, tlsCopyNames[1]), tlsLinkNames[1]]
 
 export interface MigratedFolder extends ReadFolder {
   /** Starling created the directory, although its hosts.toml records it as the operator's. */
@@ -130,8 +136,14 @@ export const isSurplusBackup = (name: string, { hosts }: FoundFolder) =>
   name !== keptName && (typeof hosts !== 'object' || recordOf(hosts.text) !== undefined)
 
 /** A file that Starling cannot read may name them too. */
-export const mentions = ({ hosts, problem }: FoundFolder, names: readonly string[]) =>
+const mentions = ({ hosts, problem }: FoundFolder, names: readonly string[]) =>
   problem !== undefined || (typeof hosts === 'object' && names.some((name) => hosts.text.includes(name)))
+
+/** @param names the entries of `certs.d` */
+export const unusedTlsCopies = (found: readonly FoundFolder[], names: readonly string[]) =>
+  found.some((state) => mentions(state, tlsCopyNames))
+    ? []
+    : tlsCopyNames.filter((name) => names.includes(name))
 
 /** @param names the directory's entries */
 export const unusedTlsLinks = (state: FoundFolder, names: readonly string[]) =>

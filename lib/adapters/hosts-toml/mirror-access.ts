@@ -5,8 +5,8 @@ import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { readHosts } from './hosts-folder.ts'
 import { effectiveHosts } from './hosts-lookup.ts'
-import { tlsLinkNames } from './migration.ts'
-import { copyNames, type MirrorFiles, mirrorFilesProblem } from './mirror-files.ts'
+import { earlierKeyFiles } from './migration.ts'
+import { type MirrorFiles, mirrorFilesProblem } from './mirror-files.ts'
 import type { MirrorAccess } from './registry-hosts.ts'
 
 /**
@@ -26,7 +26,7 @@ export function mirrorAccess(config: NodeConfig, files: MirrorFiles = config.tru
 
 /** Whether a generated hosts.toml names TLS files of this node, or their copies, that containerd cannot load. */
 export async function hasBrokenMirrorEntry({ certsDir, trust }: NodeConfig): Promise<boolean> {
-  const ownKeys = [trust.clientKey, join(certsDir, copyNames[1]), tlsLinkNames[1]]
+  const ownKeys = [trust.clientKey, ...earlierKeyFiles(certsDir)]
   for (const state of await readHosts(certsDir)) {
     const { hosts, server } = effectiveHosts(state)
     for (const { ca: [ca = ''] = [], client: [[cert = '', key = cert] = []] = [] } of [...hosts, server]) {

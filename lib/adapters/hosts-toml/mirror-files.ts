@@ -8,9 +8,6 @@ import { mapPaths, type RegistryHosts } from './host-entry.ts'
 /** The TLS files with which containerd connects to the mirror. */
 export type MirrorFiles = Pick<TrustFiles, 'serverCa' | 'clientCert' | 'clientKey'>
 
-/** Versions up to 0.14.0 could copy the server CA, and the client certificate with its key, to these files in `certs.d`. */
-export const copyNames = ['.starling.ca.pem', '.starling.client.pem'] as const
-
 /** Stands for the hosts.toml itself during planning. It is absolute, so that a copy for another directory keeps it. */
 export const ownFile = '/.starling/hosts.toml'
 export const embedded: MirrorFiles = { serverCa: ownFile, clientCert: ownFile, clientKey: ownFile }

@@ -46,7 +46,6 @@ export interface OpsClient {
   listPeers(query: PeersQuery): Promise<Page<PeerView>>
   listRegistries(query: ListQuery): Promise<Page<RegistrySummary>>
   listImages(query: ListQuery): Promise<Page<ImageView>>
-  /** @throws StarlingError NOT_FOUND up to version 0.9.0 */
   outage(): Promise<OutageReadiness>
   /** @throws StarlingError DIGEST_INVALID, REFERENCE_INVALID */
   where(query: string): Promise<WhereView>
