@@ -1,6 +1,5 @@
 import { complete } from '../base/core/compose.ts'
 import type { PeerRpc } from '../base/core/messaging.ts'
-import { resolveConfig } from '../base/core/resolved-config.ts'
 import type { TagRules } from '../base/core/settings.ts'
 import { hostPlatform } from '../base/system/host-platform.ts'
 import { createImageAccess } from '../mirror/access/service.ts'
@@ -30,7 +29,7 @@ export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
     clock,
     probe: ({ registry, repository, tag }) => client.probeAccess(registry, repository, tag),
   })
-  const rules = () => settings.current().access ?? resolveConfig(config).access
+  const rules = () => settings.current().access ?? config.access
   const imageAccess = createImageAccess({
     config,
     rpc,

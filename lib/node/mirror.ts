@@ -1,7 +1,6 @@
 import type { WantedHosts } from '../adapters/hosts-toml/hosts-toml-sync.ts'
 import { mirrorChange } from '../base/config/change-effects.ts'
 import type { NodeSettings } from '../base/config/settings-watcher.ts'
-import { transferOf } from '../base/config/transfer-section.ts'
 import type { MirrorSet } from '../base/core/cluster.ts'
 import { complete } from '../base/core/compose.ts'
 import type { NodeConfig } from '../base/core/config.ts'
@@ -80,7 +79,7 @@ export class Mirror {
   }
 
   #withLimit(config: NodeConfig): NodeConfig {
-    const { download, ...transfer } = transferOf(config)
+    const { download, ...transfer } = config.transfer
     const rate = Math.min(download.bytesPerSecond, this.#limit ?? Number.POSITIVE_INFINITY)
     return { ...config, transfer: { ...transfer, download: { ...download, bytesPerSecond: rate } } }
   }

@@ -4,7 +4,6 @@ import { hashPrivate } from '../base/config/private-names.ts'
 import { complete } from '../base/core/compose.ts'
 import type { NodeConfig } from '../base/core/config.ts'
 import type { Endpoint } from '../base/core/peer.ts'
-import { resolveConfig } from '../base/core/resolved-config.ts'
 import { version } from '../base/system/version.ts'
 import type { MembershipOptions, RunningMembership } from '../cluster/membership/options.ts'
 import { createMembershipService } from '../cluster/membership/service.ts'
@@ -53,7 +52,7 @@ export async function createNodeMembership(
         certificateKeyHash: certificateKeyHashOf(set.serving.certPem),
         startedMs: options.cloneGuard.startedMs,
         createdMs: Math.min(options.cloneGuard.startedMs, await createdMsOf(config)),
-        privateHash: hashPrivate(resolveConfig(config).access),
+        privateHash: hashPrivate(config.access),
       },
       onDuplicateIdentity: (record) =>
         void checkForClone(record, { cloneGuard: options.cloneGuard, host, addresses }),

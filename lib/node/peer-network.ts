@@ -2,7 +2,6 @@ import { hashPrivate } from '../base/config/private-names.ts'
 import { merge } from '../base/core/compose.ts'
 import { describeError } from '../base/core/errors.ts'
 import type { Service } from '../base/core/ports.ts'
-import { resolveConfig } from '../base/core/resolved-config.ts'
 import { ServiceStack } from '../base/system/service-stack.ts'
 import { avoidedView } from '../mirror/wiring/avoided-peers.ts'
 import { withoutCarriers } from '../mirror/wiring/carriers.ts'
@@ -85,7 +84,7 @@ function interfaceOf({ clock, log }: PeerNetworkOptions, parts: Parts): Omit<Pee
       catalog.setMirrors(next.mirrors)
       imageAccess.settingsChanged()
       tags.notes.update()
-      const privateHash = hashPrivate(resolveConfig(next.config).access)
+      const privateHash = hashPrivate(next.config.access)
       membership.setFacts({ privateHash, zone: next.config.node.zone })
     },
     order: (members) => selector.order(members),

@@ -10,7 +10,7 @@ import { readSharedRegistries } from '../cluster/supervisor/shared-registries.ts
 
 /** Removes the mirror from the hosts.toml files that the node manages, if its entry makes pulls fail. Never rejects. */
 export async function withdrawIfBroken(config: NodeConfig, log: Logger): Promise<void> {
-  if (config.manageHosts !== true) return
+  if (!config.manageHosts) return
   if (await hasBrokenMirrorEntry(config).catch(() => false)) await withdraw(config, log)
 }
 
@@ -19,8 +19,8 @@ export async function withdrawIfBroken(config: NodeConfig, log: Logger): Promise
  * then. Never rejects.
  */
 export async function withdrawAfterFailedStart(config: NodeConfig, log: Logger): Promise<void> {
-  if (config.manageHosts !== true) return
-  if (config.removeHostsAtStop !== true) {
+  if (!config.manageHosts) return
+  if (!config.removeHostsAtStop) {
     await withdrawIfBroken(config, log)
     // The reason of the failed start is reported, and may also prevent this.
     const removal = readSharedRegistries(config).then((registries) =>

@@ -45,16 +45,6 @@ describe('the architecture', () => {
     assert.deepEqual(purityViolations(product), [])
   })
 
-  it("interprets the public configuration's split fields in one module", () => {
-    const fields = /\b(?:privateMode|currentTags|outageNamespaces)\b|\?\.evictionPercent|config\.private\b/
-    assert.deepEqual(
-      product.filter(({ text }) => fields.test(text)).map(({ path }) => path),
-      ['config/change-effects', 'config/node-config', 'core/config', 'core/resolved-config'].map(
-        (name) => `lib/base/${name}.ts`,
-      ),
-    )
-  })
-
   it('builds without spec', () => {
     const files = [...dependencyReader(readSource)(['scripts/build.ts']).keys()]
     assert.ok(files.includes('scripts/bundle-plugins.ts'))

@@ -36,8 +36,9 @@ const keyOfField: Readonly<Record<string, string | undefined>> = {
   auditIntervalMs: 'auditInterval',
   flightPatienceMs: 'flightPatience',
   disableDefaultRegistryEndpoint: 'disable-default-registry-endpoint',
-  privateMode: 'private',
-  currentTags: 'resolveTags',
+  access: 'private',
+  tagModes: 'resolveTags',
+  diskLimits: 'keepUsed',
 }
 const fieldsWithoutKey = ['registriesText', 'revision']
 

@@ -69,20 +69,24 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
 
   it('shares imports with private=credentials, unless public.imports is false', async () => {
     const config = await configWith('private=credentials')
-    assert.deepEqual([config.privateMode, config.public?.imports], ['credentials', true])
-    assert.equal((await configWith('private=credentials,public.imports=false')).public?.imports, false)
+    assert.deepEqual([config.access.mode, config.access.sharesImports], ['credentials', true])
+    assert.equal((await configWith('private=credentials,public.imports=false')).access.sharesImports, false)
   })
 
   it('passes the exceptions to private', async () => {
     const config = await configWith(
       'public.imports=true,public.repositories={a.test/b},public.duringOutage=true',
     )
-    assert.deepEqual(config.public, { imports: true, repositories: ['a.test/b'], duringOutage: true })
+    assert.partialDeepStrictEqual(config.access, {
+      sharesImports: true,
+      publicRepositories: ['a.test/b'],
+      outageAudience: 'all',
+    })
   })
 
   it('with prefetch, lets the pods list pods, and omits its key by default', async () => {
     for (const value of ['prefetch.enabled=true', 'config.prefetch.enabled=true']) {
-      assert.deepEqual((await configWith(value)).prefetch, { evictionPercent: 85 })
+      assert.deepEqual((await configWith(value)).prefetch, {})
       assert.match(
         (await render('--set', `${value},public.duringOutage=false`)).stdout,
         /resources: \[pods\], verbs: \[list\].*--list-pods/s,
@@ -125,7 +129,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     )
     assert.partialDeepStrictEqual(keepUsed, { copies: 2, budget: { bytes: 2 ** 31 } })
     assert.deepEqual(keep?.rules, [{ images: 'r.test', copies: 3 }])
-    assert.equal((await configWith('keepUsed.evictionPercent=95')).transfer?.evictionPercent, 95)
+    assert.equal((await configWith('keepUsed.evictionPercent=95')).diskLimits.eviction, 95)
   })
 
   it('rejects a misspelt key, and reports a missing value', async () => {

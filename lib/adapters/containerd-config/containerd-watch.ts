@@ -74,8 +74,8 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
       file === undefined && (await firstReadable(containerdConfigFiles(store.socket))) === undefined
     if (isQueried && reported?.running === running && reported.config === config) return
     reported = isQueried ? { running, config } : undefined
-    const lazyPulls = config.transfer?.lazyPulls
-    const { retainLayers = false } = config
+    const lazyPulls = config.transfer.lazyPulls
+    const { retainLayers } = config
     const place = { socket: store.socket, certsDir: hostsFolderOf(config), file, lazyPulls, retainLayers }
     keepsLayers = retainLayers && (await isKnownToKeepLayers(place, running))
     lines = await containerdCheck(place, running).catch((error: Error) =>

@@ -219,7 +219,7 @@ function withSecondEntries(
   }
   const extended = files.map(extend)
   const isCovered = extended.some(({ registry, hosts }) => registry === '*' && hasSecondEntry(hosts))
-  if (config.manageHosts !== true || isCovered || withoutWildcardCopies) return extended
+  if (!config.manageHosts || isCovered || withoutWildcardCopies) return extended
   const copies = wildcardCopies(files, current, usedRegistries, config.certsDir).map(extend)
   return [...extended, ...copies.filter(({ hosts }) => hasSecondEntry(hosts))]
 }
@@ -274,7 +274,7 @@ export async function cleanupHosts(
 
 /** Warnings for settings that some versions of containerd ignore. */
 function hostsWarningsOf(config: NodeConfig, registries: RegistriesPlan): StarlingError[] {
-  const disableDefaultEndpoint = config.disableDefaultRegistryEndpoint ?? false
+  const disableDefaultEndpoint = config.disableDefaultRegistryEndpoint
   return hostsWarnings(registries, { mirror: mirrorAccess(config), disableDefaultEndpoint })
 }
 

@@ -105,7 +105,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     const { config, registries } = wanted
     support = undefined
     isDockerHost = await isReadByDocker(config.certsDir)
-    if (config.manageHosts === true) await update(config, registries)
+    if (config.manageHosts) await update(config, registries)
     else problem = (await refusedPulls(config.certsDir, registries))?.reason
     snapshot = await readHostsSnapshot(config)
     bypassWarning = await checkMirrorBypass(config, registries).catch(() => undefined)
@@ -115,7 +115,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     config: NodeConfig,
     registries: RegistriesPlan,
   ): Promise<CheckResult | undefined> {
-    const missing = config.manageHosts === true ? undefined : await missingMirrorEntries(config, registries)
+    const missing = config.manageHosts ? undefined : await missingMirrorEntries(config, registries)
     const apart = missing === undefined ? await wildcardGaps(config, registries) : undefined
     return missing ?? (apart === undefined ? undefined : warning('HOSTS_INCOMPLETE', apart, mirrorBypassed))
   }
@@ -169,7 +169,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
       if (wanted?.config.manageHosts !== true) return
       const { config, registries } = wanted
       await attempt(async () => {
-        if (config.removeHostsAtStop !== true)
+        if (!config.removeHostsAtStop)
           return void (await removeDefaultCopies({ config, registries, askHostsSupport }))
         await configureHosts({ config, registries, withoutMirror: true, askHostsSupport })
         log.info({ certsDir: config.certsDir }, 'removed the mirror from hosts.toml')

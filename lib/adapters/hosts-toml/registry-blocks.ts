@@ -107,7 +107,7 @@ export function blockedOnlyByStarling(dirs: readonly FoundFolder[]): string[] {
 /** Describes the result of `blockedOnlyByStarling`, with the way to end those blocks. */
 export function ownBlocksProblem(
   names: readonly string[],
-  { disableDefaultRegistryEndpoint, blockedRegistries = [] }: NodeConfig,
+  { disableDefaultRegistryEndpoint, blockedRegistries }: NodeConfig,
 ): string | undefined {
   if (names.length === 0) return undefined
   const keys = [

@@ -36,8 +36,8 @@ export interface BlockSettings {
 }
 
 export const blockSettingsOf = (config: NodeConfig): BlockSettings => ({
-  disableDefaultEndpoint: config.disableDefaultRegistryEndpoint ?? false,
-  blocked: config.blockedRegistries ?? [],
+  disableDefaultEndpoint: config.disableDefaultRegistryEndpoint,
+  blocked: config.blockedRegistries,
 })
 
 export interface HostsOptions extends BlockSettings {

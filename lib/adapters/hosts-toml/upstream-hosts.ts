@@ -8,7 +8,6 @@ import { advice } from '../../base/core/advice.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { isObject } from '../../base/core/is-object.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { findHostsToml, registryUrl, upstreamEntries } from './configured-hosts.ts'
@@ -62,7 +61,7 @@ export function unknownHostsProblem(
   { config, registries: plan }: { readonly config: NodeConfig; readonly registries: RegistriesPlan },
   registries: readonly string[],
 ): string | undefined {
-  const isAuto = resolveConfig(config).access.mode !== 'list'
+  const isAuto = config.access.mode !== 'list'
   const affected = registries.filter(
     (registry) =>
       isMirrored(plan.mirrors, registry) && (isAuto || resolveTagsOf(config, registry) === 'current'),

@@ -1,6 +1,6 @@
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { hasOutageException } from '../../base/core/access-policy.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
-import { hasOutageException, resolveConfig } from '../../base/core/resolved-config.ts'
 import { isBootOnly, withoutBootHosts } from './boot-hosts.ts'
 import { registryUrl } from './configured-hosts.ts'
 import { dockerPaths, insecureHosts, isReadByDocker, readDockerSettings } from './docker-daemon.ts'
@@ -162,7 +162,7 @@ function mergedHosts(
 
 /** Whether `private` lists the registry, and `public` makes no exception in it. */
 function isEntirelyPrivate(config: NodeConfig, registry: string): boolean {
-  const { access } = resolveConfig(config)
+  const { access } = config
   if (hasOutageException(access)) return false
   return (
     access.listed.includes(registry) &&

@@ -22,6 +22,7 @@ const effects: Readonly<Record<keyof NodeConfig, ChangeEffect>> = {
   join: 'next start',
   registry: 'registry',
   transfer: 'registry',
+  diskLimits: 'registry',
   p2p: 'network',
   bootstrap: 'network',
   store: 'network',
@@ -40,11 +41,8 @@ const effects: Readonly<Record<keyof NodeConfig, ChangeEffect>> = {
   blockedRegistries: 'at once',
   manageHosts: 'at once',
   removeHostsAtStop: 'at once',
-  private: 'at once',
-  privateMode: 'at once',
-  public: 'at once',
-  resolveTags: 'at once',
-  currentTags: 'at once',
+  access: 'at once',
+  tagModes: 'at once',
   flights: 'at once',
   disputedTags: 'at once',
   spread: 'at once',
@@ -59,9 +57,9 @@ export function keysByEffect(effect: ChangeEffect): readonly (keyof NodeConfig)[
 }
 
 /** The listener of a server, and the names in its certificate, are fixed when it starts. */
-function placeOfServer({ supervisor }: NodeConfig): object | undefined {
+function placeOfServer({ supervisor }: NodeConfig): object {
   const free = { certificateLifetimeMs: 0, keepNamesMs: 0, embeddedRegistry: false, metrics: false }
-  return supervisor && { ...supervisor, ...free }
+  return { ...supervisor, ...free }
 }
 
 /** Changed keys that apply only after a restart. */
@@ -84,7 +82,7 @@ export function mirrorChange(before: NodeConfig, after: NodeConfig): MirrorChang
   const differs = (part: (config: NodeConfig) => unknown) => !isDeepStrictEqual(part(before), part(after))
   return {
     listener: differs(({ registry }) => ({ ...registry, stallTimeoutMs: 0 })),
-    bounds: differs(({ registry, transfer }) => [registry.stallTimeoutMs, transfer]),
+    bounds: differs(({ registry, transfer, diskLimits }) => [registry.stallTimeoutMs, transfer, diskLimits]),
     network: keysByEffect('network').some((key) => differs((config) => config[key])),
   }
 }

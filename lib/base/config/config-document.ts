@@ -1,4 +1,4 @@
-import type { DisputedTags, KubeletFiles, PublicConfig, ResolveTags, TrustFiles } from '../core/config.ts'
+import type { DisputedTags, KubeletFiles, ResolveTags, TrustFiles } from '../core/config.ts'
 import type { KeepDocument, KeepUsedDocument } from './keep-section.ts'
 import type { TransferDocument } from './transfer-section.ts'
 
@@ -59,11 +59,11 @@ export interface ConfigDocument {
   readonly certsDir?: string
   readonly excludeReferences?: readonly string[]
   readonly private?: string | readonly string[]
-  readonly public?: Partial<
-    Pick<PublicConfig, 'imports' | 'repositories'> & {
-      readonly duringOutage: boolean | 'hosts' | 'namespaces'
-    }
-  >
+  readonly public?: {
+    readonly imports?: boolean
+    readonly repositories?: readonly string[]
+    readonly duringOutage?: boolean | 'hosts' | 'namespaces'
+  }
   readonly shareLatest?: boolean
   readonly retainLayers?: boolean
   readonly spread?: boolean

@@ -137,7 +137,7 @@ function reportConflicts(
     ['boot.port', '/boot/port', bootEndpoints(config)],
     ['ops.listen', '/ops/listen', config.ops.listen === undefined ? [] : [config.ops.listen]],
     ['health.listen', '/health/listen', config.health === undefined ? [] : [config.health.listen]],
-    ['supervisor.listen', '/supervisor/listen', config.supervisor?.listen ?? []],
+    ['supervisor.listen', '/supervisor/listen', config.supervisor.listen],
   ]
   for (const [label, pointer, list] of listens) {
     for (const endpoint of list) {

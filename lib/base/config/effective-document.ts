@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { stringify } from 'yaml'
-import type { KubeletFiles, ResolveTags, TrustFiles } from '../core/config.ts'
+import type { ByRegistry, KubeletFiles, ResolveTags, TrustFiles } from '../core/config.ts'
 import { formatEndpoint } from '../core/peer.ts'
 import { canonicalRegistry } from '../core/reference.ts'
 import { escapeLookalikes } from '../system/lookalikes.ts'
@@ -26,8 +26,8 @@ export type EffectiveDocument = Filled<
 > & {
   readonly trust: Required<TrustFiles> & { readonly authority?: string; readonly kubelet?: KubeletFiles }
   readonly private: 'credentials' | readonly string[]
-  readonly resolveTags: Readonly<Record<string, ResolveTags>>
-  readonly flights: Readonly<Record<string, boolean>>
+  readonly resolveTags: ByRegistry<ResolveTags>
+  readonly flights: ByRegistry<boolean>
 }
 
 /** Facts that defaults depend on. */
@@ -69,8 +69,8 @@ export function effectiveDocument(
       imports: given.public?.imports ?? privateImages === 'credentials',
       repositories: canonicalNames(given.public?.repositories),
     },
-    resolveTags: { '*': defaultTagMode, ...byRegistry(given.resolveTags) },
-    flights: given.flights === true ? {} : byRegistry(given.flights),
+    resolveTags: byRegistry(given.resolveTags, defaultTagMode),
+    flights: byRegistry(given.flights, true),
   }) as EffectiveDocument
   const { p2p, bootstrap, supervisor, server } = filled
   return {
@@ -114,14 +114,14 @@ function canonicalNames(value: string | readonly string[] = []): string[] {
   return [...new Set(toList(value).flatMap((name) => privateNameOf(name) ?? []))]
 }
 
-/** Values by canonical host. `*` covers the other registries. */
+/** Canonicalizes the hosts. A mapping without `*` leaves the other registries at the default. */
 function byRegistry<T extends boolean | string>(
-  value: T | Readonly<Record<string, T>> | undefined = {},
-): Record<string, T> {
-  if (typeof value !== 'object') return { '*': value }
-  return Object.fromEntries(
-    Object.entries(value).map(([key, on]) => [canonicalRegistry(hostOfKey(key) ?? key), on]),
-  )
+  value: T | Readonly<Record<string, T>> | undefined,
+  byDefault: T,
+): ByRegistry<T> {
+  if (typeof value !== 'object') return { '*': value ?? byDefault }
+  const entries = Object.entries(value).map(([key, one]) => [canonicalRegistry(hostOfKey(key) ?? key), one])
+  return { '*': byDefault, ...Object.fromEntries(entries) }
 }
 
 /** The document that `starling config show` prints. It is itself a valid, equivalent config.yaml. */

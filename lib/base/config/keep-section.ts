@@ -79,7 +79,7 @@ export const keepUsedSchema: Schema = section('Copies of the images that contain
 
 /** Returns undefined unless it is enabled. */
 export function normaliseKeepUsed(document: Required<KeepUsedDocument>): KeepUsedConfig | undefined {
-  const { enabled, period, copies, budget, exclude, crossZones, evictionPercent } = document
+  const { enabled, period, copies, budget, exclude, crossZones } = document
   if (!enabled) return undefined
   return {
     periodMs: parseDurationMs(period) ?? 0,
@@ -87,7 +87,6 @@ export function normaliseKeepUsed(document: Required<KeepUsedDocument>): KeepUse
     budget: parseDiskShare(budget) ?? { bytes: 0 },
     exclude: exclude.flatMap(prefixesOf),
     crossZones,
-    evictionPercent,
   }
 }
 

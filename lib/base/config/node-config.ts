@@ -1,3 +1,4 @@
+import type { AccessPolicy } from '../core/access-policy.ts'
 import type { NodeConfig } from '../core/config.ts'
 import { diskLimits } from '../core/disk-space.ts'
 import { endpoints, milliseconds } from './config-values.ts'
@@ -12,12 +13,11 @@ export function toNodeConfig(
   token: string | undefined,
   role: NodeRole | undefined,
 ): NodeConfig {
-  const { registry, boot, p2p, store, ops, health, supervisor, server } = document
+  const { registry, boot, p2p, store, ops, health, supervisor, server, prefetch } = document
   const { authority, kubelet, ...trust } = document.trust
   const [plainListen] = endpoints(registry.plainListen ?? [])
   const [healthListen] = endpoints(health.listen ?? [])
-  const tagRules = Object.entries(document.resolveTags)
-  const currentTags = tagRules.flatMap(([host, resolve]) => (resolve === 'current' ? [host] : []))
+  const limits = diskLimits(document.keepUsed.evictionPercent)
   const keep = normaliseKeep(document.keep, document.keepBudget)
   const keepUsed = normaliseKeepUsed(document.keepUsed)
   return {
@@ -32,7 +32,8 @@ export function toNodeConfig(
       maxConnections: registry.maxConnections,
     },
     ...(boot.port !== undefined && { boot: { port: boot.port, dir: boot.dir } }),
-    transfer: normaliseTransfer(document.transfer, diskLimits(document.keepUsed.evictionPercent)),
+    transfer: normaliseTransfer(document.transfer, limits),
+    diskLimits: limits,
     p2p: { listen: endpoints(p2p.listen), advertise: endpoints(p2p.advertise), udp: p2p.udp },
     bootstrap: endpoints(document.bootstrap),
     store: store.type === 'oci-layout' ? store : { ...store, contentPath: store.contentPath },
@@ -48,34 +49,21 @@ export function toNodeConfig(
     shutdownGraceMs: milliseconds(document.shutdownGrace),
     certsDir: document.certsDir,
     excludeReferences: document.excludeReferences,
-    private: document.private === 'credentials' ? 'auto' : document.private,
-    ...(document.private === 'credentials' && { privateMode: document.private }),
-    public: {
-      ...document.public,
-      duringOutage: document.public.duringOutage === true,
-      ...(document.public.duringOutage === 'namespaces' && { outageNamespaces: true }),
-      ...(document.public.duringOutage === 'hosts' && { outageHosts: true }),
-    },
+    access: accessPolicy(document),
     shareLatest: document.shareLatest,
-    ...(document.retainLayers && { retainLayers: true }),
+    retainLayers: document.retainLayers,
     disableDefaultRegistryEndpoint: document['disable-default-registry-endpoint'],
-    ...(document.blockedRegistries.length > 0 && { blockedRegistries: document.blockedRegistries }),
+    blockedRegistries: document.blockedRegistries,
     manageHosts: document.manageHosts,
     removeHostsAtStop: document.removeHostsAtStop,
-    resolveTags: Object.fromEntries(tagRules.map(([host, resolve]) => [host, resolve !== false])),
-    ...(currentTags.length > 0 && { currentTags }),
+    tagModes: document.resolveTags,
     flights: document.flights,
     flightPatienceMs: milliseconds(document.flightPatience),
     disputedTags: document.disputedTags,
     spread: document.spread,
     ...(keep !== undefined && { keep }),
     ...(keepUsed !== undefined && { keepUsed }),
-    ...(document.prefetch.enabled && {
-      prefetch: {
-        evictionPercent: document.keepUsed.evictionPercent,
-        ...(document.prefetch.kinds && { kinds: document.prefetch.kinds }),
-      },
-    }),
+    ...(prefetch.enabled && { prefetch: { ...(prefetch.kinds && { kinds: prefetch.kinds }) } }),
     ...(server !== undefined && { join: { server, token, tokenFile: document.tokenFile } }),
     ...(role !== undefined && { role }),
     supervisor: {
@@ -87,5 +75,19 @@ export function toNodeConfig(
       embeddedRegistry: document['embedded-registry'],
       metrics: document['supervisor-metrics'],
     },
+  }
+}
+
+export function accessPolicy({
+  private: names,
+  public: exceptions,
+}: Pick<EffectiveDocument, 'private' | 'public'>): AccessPolicy {
+  const { repositories, imports, duringOutage } = exceptions
+  const audience = duringOutage === true ? 'all' : duringOutage || 'none'
+  return {
+    ...(typeof names === 'string' ? { mode: names, listed: [] } : { mode: 'list', listed: names }),
+    publicRepositories: repositories,
+    sharesImports: imports,
+    outageAudience: audience === 'hosts' && names !== 'credentials' ? 'none' : audience,
   }
 }

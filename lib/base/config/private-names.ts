@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
+import type { AccessPolicy } from '../core/access-policy.ts'
 import { canonicalRegistry, isRepository } from '../core/reference.ts'
-import type { AccessPolicy } from '../core/resolved-config.ts'
 import { hostOfKey } from './host-key.ts'
 import { editDistance } from './suggest.ts'
 

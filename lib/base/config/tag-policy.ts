@@ -1,9 +1,7 @@
-import type { NodeConfig, ResolveTags } from '../core/config.ts'
+import type { ByRegistry, NodeConfig, ResolveTags } from '../core/config.ts'
 import type { HostsSnapshot } from '../core/hosts-snapshot.ts'
 import { OfferFilter } from '../core/reference.ts'
-import { resolveConfig } from '../core/resolved-config.ts'
 import type { AccessSettings, TagRules } from '../core/settings.ts'
-import { defaultTagMode } from './config-schema.ts'
 import { mirrorUrl } from './mirror-url.ts'
 import { compileReferencePattern } from './reference-pattern.ts'
 import type { RegistriesPlan } from './registries-file.ts'
@@ -11,14 +9,18 @@ import type { Rewrite } from './rewrite.ts'
 import { originalNames, rewritesOfMirror } from './rewritten-names.ts'
 
 /** Decides which images are shared: others are neither announced nor served. */
-export function offerFilter({ excludeReferences, shareLatest = false }: NodeConfig): OfferFilter {
+export function offerFilter({ excludeReferences, shareLatest }: NodeConfig): OfferFilter {
   return new OfferFilter({ excluded: excludeReferences.map(compileReferencePattern), shareLatest })
+}
+
+/** A host may have the name of an inherited property, such as `constructor`. */
+function valueFor<T>(values: ByRegistry<T>, registry: string): T {
+  return Object.hasOwn(values, registry) ? (values[registry] as T) : values['*']
 }
 
 /** `resolveTags` for a registry. */
 export function resolveTagsOf(config: NodeConfig, registry: string): ResolveTags {
-  const { tagModes } = resolveConfig(config)
-  return tagModes.get(registry) ?? tagModes.get('*') ?? defaultTagMode
+  return valueFor(config.tagModes, registry)
 }
 
 /** Returns the rules for resolving each registry's tags. */
@@ -27,7 +29,7 @@ export function tagRules(
   plan: RegistriesPlan,
   hosts: () => HostsSnapshot,
 ): (registry: string) => TagRules {
-  const { disputedTags = 'auto' } = config
+  const { disputedTags } = config
   const own = mirrorUrl(config.registry.listen)
   const hasNoFallback = (registry: string) =>
     resolveTagsOf(config, registry) === 'current' || hosts().hasNoUpstream(registry)
@@ -47,7 +49,7 @@ function originalsOf(rewrites: readonly Rewrite[] | undefined): Pick<TagRules, '
 
 export function accessSettings(config: NodeConfig, hosts: () => HostsSnapshot): AccessSettings {
   return {
-    ...resolveConfig(config).access,
+    ...config.access,
     ...(config.keepUsed && { keepUsed: config.keepUsed }),
     hasNoUpstream: (registry) => hosts().hasNoUpstream(registry),
     hasSecondEntry: (registry) => hosts().hasSecondEntry(registry),
@@ -56,6 +58,6 @@ export function accessSettings(config: NodeConfig, hosts: () => HostsSnapshot): 
 }
 
 /** Returns whether shared downloads are enabled for each registry. */
-export function flightRules({ flights = {} }: NodeConfig): (registry: string) => boolean {
-  return (registry) => flights[registry] ?? flights['*'] ?? true
+export function flightRules({ flights }: NodeConfig): (registry: string) => boolean {
+  return (registry) => valueFor(flights, registry)
 }

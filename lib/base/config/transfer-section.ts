@@ -1,6 +1,5 @@
-import type { FlowConfig, NodeConfig, TransferConfig } from '../core/config.ts'
+import type { FlowConfig, TransferConfig } from '../core/config.ts'
 import { diskLimits } from '../core/disk-space.ts'
-import { resolveConfig } from '../core/resolved-config.ts'
 import { parseSizeBytes } from '../core/units.ts'
 import { milliseconds } from './config-values.ts'
 import { type Filled, fillDefaults } from './fill-defaults.ts'
@@ -83,7 +82,6 @@ export const transferSection = section('Transfers between nodes', {
 export function normaliseTransfer(given: TransferDocument = {}, limits = diskLimits()): TransferConfig {
   const document = fillDefaults(transferSection, given) as Filled<TransferDocument>
   return {
-    mode: 'proxy',
     verify: document.verify,
     quarantineMs: milliseconds(document.quarantine),
     stripeThresholdBytes: parseSizeBytes(document.stripeThreshold) ?? 0,
@@ -92,7 +90,6 @@ export function normaliseTransfer(given: TransferDocument = {}, limits = diskLim
     metered: document.metered,
     lazyPulls: document.lazyPulls,
     lazyMaxDiskPercent: document.lazyMaxDiskPercent ?? limits.admit,
-    evictionPercent: limits.eviction,
     upload: normaliseFlow(document.upload),
     download: normaliseFlow(document.download),
   }
@@ -102,12 +99,4 @@ export function normaliseTransfer(given: TransferDocument = {}, limits = diskLim
 function normaliseFlow({ rate, ratePerPeer, ...counts }: Filled<FlowDocument>): FlowConfig {
   const bytes = (text: string): number => parseRateBytes(text) ?? Number.POSITIVE_INFINITY
   return { bytesPerSecond: bytes(rate), bytesPerSecondPerPeer: bytes(ratePerPeer), ...counts }
-}
-
-/** The settings for transfers, including the disk limit, in a form that a worker thread can receive. */
-export function transferOf(config: NodeConfig): TransferConfig {
-  return {
-    ...(config.transfer ?? normaliseTransfer()),
-    evictionPercent: resolveConfig(config).diskLimits.eviction,
-  }
 }

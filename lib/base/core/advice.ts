@@ -9,7 +9,7 @@ export interface Deployment {
   /** Starling's namespace in Kubernetes. Undefined on a host. */
   readonly namespace?: string | undefined
   readonly configFile?: string
-  readonly config?: Pick<NodeConfig, 'node' | 'registries' | 'manageHosts' | 'public'> &
+  readonly config?: Pick<NodeConfig, 'node' | 'registries' | 'manageHosts' | 'access'> &
     Partial<Pick<NodeConfig, 'store'>>
 }
 
@@ -112,7 +112,7 @@ export const advice = {
   /** The instruction to extend `public.repositories`. Helm replaces a list, so it repeats the current entries. */
   publish: (name: string): string =>
     advice.set({
-      'public.repositories': [...new Set([...(deployment.config?.public?.repositories ?? []), name])],
+      'public.repositories': [...new Set([...(deployment.config?.access.publicRepositories ?? []), name])],
     }),
 
   /** The instruction to restart Starling on a node. */

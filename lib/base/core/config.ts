@@ -1,3 +1,5 @@
+import type { AccessPolicy } from './access-policy.ts'
+import type { DiskLimits } from './disk-space.ts'
 import type { Endpoint } from './peer.ts'
 
 /** The longest Kubernetes node name (an RFC 1123 subdomain). */
@@ -35,6 +37,9 @@ export type KubeletFiles = Omit<TrustFiles, 'identity' | 'revocations'>
 /** With `current`, Starling checks each tag at the registry, and peers resolve imports and the tags that the registry cannot. */
 export type ResolveTags = boolean | 'current'
 
+/** A setting by registry host. `*` covers the other registries. */
+export type ByRegistry<T> = Readonly<Record<string, T> & { '*': T }>
+
 export type DisputedTags = 'auto' | 'refuse' | 'majority'
 
 /** Upload or download limits. An unlimited rate is infinity. */
@@ -48,8 +53,6 @@ export interface FlowConfig {
 
 /** The settings for transfers between nodes. */
 export interface TransferConfig {
-  /** Whether blobs are proxied or containerd is redirected to a holder. `auto` decides per request. */
-  readonly mode: 'proxy' | 'redirect' | 'auto'
   /** With `off`, neither the sender nor the receiver verifies blobs. */
   readonly verify: 'full' | 'off'
   /** The length of a peer's first quarantine for corrupt data. */
@@ -59,15 +62,13 @@ export interface TransferConfig {
   /** The maximum number of holders for one blob. */
   readonly stripeWidth: number
   /** Temporary disk space for layers that arrive before containerd requests them. Zero disables that. */
-  readonly readAheadBytes?: number
+  readonly readAheadBytes: number
   /** If true, a transfer stays with a peer that delivers data, even if another source is faster. */
-  readonly metered?: boolean
-  /** Whether lazy snapshotters may mount layers from this mirror. Absent means false. */
-  readonly lazyPulls?: boolean
+  readonly metered: boolean
+  /** Whether lazy snapshotters may mount layers from this mirror. */
+  readonly lazyPulls: boolean
   /** A mounted layer is copied into the store only if disk usage then stays within this percentage. */
-  readonly lazyMaxDiskPercent?: number
-  /** The value of `keepUsed.evictionPercent`, which applies even while keeping is off. */
-  readonly evictionPercent?: number
+  readonly lazyMaxDiskPercent: number
   readonly upload: FlowConfig
   readonly download: FlowConfig
 }
@@ -91,8 +92,8 @@ export interface SupervisorConfig {
   readonly names: readonly string[]
   /** The validity period of issued certificates. */
   readonly certificateLifetimeMs: number
-  /** How long an absent agent's name stays reserved. Defaults to one day. */
-  readonly keepNamesMs?: number
+  /** How long an absent agent's name stays reserved. */
+  readonly keepNamesMs: number
   /** Enables mirroring on all nodes of the cluster. */
   readonly embeddedRegistry: boolean
   /** Serves `/metrics` on the supervisor port. */
@@ -118,22 +119,6 @@ export interface KeepUsedConfig {
   readonly exclude: readonly string[]
   /** A copy may go to a zone in which no node has the image. */
   readonly crossZones: boolean
-  /** The disk usage at which the kubelet evicts pods. All disk limits of kept copies follow from it. */
-  readonly evictionPercent?: number
-}
-
-/** The operator's exceptions to `private`. */
-export interface PublicConfig {
-  /** With `private: auto`, any pod may pull an image that was imported on a node. */
-  readonly imports: boolean
-  /** Registries or repository prefixes that always count as public. */
-  readonly repositories: readonly string[]
-  /** Peers serve private images while their registry is down. */
-  readonly duringOutage: boolean
-  /** `duringOutage: namespaces`: they serve one only to the namespaces that have run it. */
-  readonly outageNamespaces?: true
-  /** `duringOutage: hosts`: they serve one only on hosts without a kubelet. */
-  readonly outageHosts?: true
 }
 
 /** The effective configuration: defaults filled in, durations in milliseconds, sizes in bytes, deep-frozen. */
@@ -191,50 +176,41 @@ export interface NodeConfig {
    * Images whose `registry/repository:tag` matches one of these regular expressions are neither announced nor served.
    */
   readonly excludeReferences: readonly string[]
-  /** If absent, the defaults apply. */
-  readonly transfer?: TransferConfig
-  /** Whether metrics are also exported under Spegel's names. Default true. */
-  readonly metrics?: { readonly spegelNames: boolean }
-  /**
-   * Registries or repository prefixes whose pulls the registry must authorize. `auto` covers every image that is not
-   * known to be public.
-   */
-  readonly private?: 'auto' | readonly string[]
-  /** Set for `private: credentials`. `private` is then `auto`, because it covers the same registries. */
-  readonly privateMode?: 'credentials'
-  /** If absent, `private` has no exceptions. */
-  readonly public?: PublicConfig
+  readonly transfer: TransferConfig
+  /** Whether metrics are also exported under Spegel's names. */
+  readonly metrics: { readonly spegelNames: boolean }
+  readonly access: AccessPolicy
+  /** They follow from `keepUsed.evictionPercent`, and apply to every feature even while keeping is off. */
+  readonly diskLimits: DiskLimits
   /** Whether the tag `latest` is shared. */
-  readonly shareLatest?: boolean
+  readonly shareLatest: boolean
   /** Whether shared images keep the layers that containerd would discard after unpacking. */
-  readonly retainLayers?: boolean
+  readonly retainLayers: boolean
   /** Containerd never falls back to a mirrored registry. */
-  readonly disableDefaultRegistryEndpoint?: boolean
+  readonly disableDefaultRegistryEndpoint: boolean
   /** The same for these hosts only. `*` stands for those without a hosts.toml of their own. */
-  readonly blockedRegistries?: readonly string[]
+  readonly blockedRegistries: readonly string[]
   /** The running node keeps `certsDir` up to date. */
-  readonly manageHosts?: boolean
+  readonly manageHosts: boolean
   /** The node removes its entries from `certsDir` at a graceful shutdown. */
-  readonly removeHostsAtStop?: boolean
-  /** Whether peers resolve tags, by registry. `*` covers the rest. */
-  readonly resolveTags?: Readonly<Record<string, boolean>>
-  /** The keys of `resolveTags` that are set to `current`. Absent if there are none. */
-  readonly currentTags?: readonly string[]
-  /** Whether downloads are shared, by registry. `*` covers the rest. Default true. */
-  readonly flights?: Readonly<Record<string, boolean>>
+  readonly removeHostsAtStop: boolean
+  /** The values of `resolveTags`. */
+  readonly tagModes: ByRegistry<ResolveTags>
+  /** Whether downloads are shared. */
+  readonly flights: ByRegistry<boolean>
   /** The timeout for an unresponsive parent in a shared download. */
-  readonly flightPatienceMs?: number
+  readonly flightPatienceMs: number
   /** The policy for a tag on which nodes disagree. `auto` serves the majority only if containerd has no fallback. */
-  readonly disputedTags?: DisputedTags
-  /** Whether the node accepts pre-pull orders. Default true. */
-  readonly spread?: boolean
+  readonly disputedTags: DisputedTags
+  /** Whether the node accepts pre-pull orders. */
+  readonly spread: boolean
   /** Replication rules. A node without any follows those of its servers. */
   readonly keep?: KeepConfig
   /** Present if enabled. */
   readonly keepUsed?: KeepUsedConfig
-  /** Present if enabled. It has the disk limits of kept copies, even if those are off. */
-  readonly prefetch?: { readonly evictionPercent: number; readonly kinds?: readonly string[] }
+  /** Present if enabled. */
+  readonly prefetch?: { readonly kinds?: readonly string[] }
   /** Present if the node joins a server, which then issues the trust files in `dataDir`. */
   readonly join?: JoinConfig
-  readonly supervisor?: SupervisorConfig
+  readonly supervisor: SupervisorConfig
 }

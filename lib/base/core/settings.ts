@@ -1,7 +1,7 @@
+import type { AccessPolicy } from './access-policy.ts'
 import type { MirrorSet } from './cluster.ts'
 import type { NodeConfig, ResolveTags } from './config.ts'
 import type { Subscribable } from './ports.ts'
-import type { AccessPolicy } from './resolved-config.ts'
 
 /** The rules for resolving a registry's tags from peers. */
 export interface TagRules {

@@ -6,7 +6,6 @@ import { isMirrored, isShareable, type MirrorSet } from '../../base/core/cluster
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { parseReference } from '../../base/core/reference.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { importAccessWarning } from './access-warning.ts'
 
 /** Returns an error if peers serve no part of the image. */
@@ -46,9 +45,7 @@ export function pullWarnings(names: readonly string[], config: NodeConfig): stri
     if (resolve === true) return undefined
     return `${registry} resolves ${name}, because resolveTags is ${resolve}; pull by digest, or set it to current for that registry`
   })
-  return [...warnings, importAccessWarning(names, resolveConfig(config).access)].filter(
-    (warning) => warning !== undefined,
-  )
+  return [...warnings, importAccessWarning(names, config.access)].filter((warning) => warning !== undefined)
 }
 
 /** Returns a warning if pins do not protect images on this containerd version. */

@@ -1,7 +1,6 @@
 import type { Entry } from '../../base/archive/import-entries.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import type { Subscribable } from '../../base/core/ports.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { imageTests } from './keep-facts.ts'
 import type { KeepPolicy } from './plan/policy.ts'
@@ -28,12 +27,12 @@ export function currentPolicy({
     const inputs = [settings.current(), imports(), serverRules.current, serverRules.isKnown]
     if (known?.inputs.every((input, index) => input === inputs[index])) return known.policy
     const { config } = settings.current()
-    const followsServers = hasServers && config.keep === undefined && config.spread !== false
+    const followsServers = hasServers && config.keep === undefined && config.spread
     const policy = {
       used: config.keepUsed,
       rules: followsServers ? serverRules.current : config.keep,
       awaitsRules: followsServers && !serverRules.isKnown,
-      diskLimits: resolveConfig(config).diskLimits,
+      diskLimits: config.diskLimits,
       ...imageTests(config, imports(), network),
     }
     known = { inputs, policy }

@@ -11,7 +11,6 @@ import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { isReachable, type Member, memberFeatures } from '../../base/core/peer.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
@@ -127,8 +126,7 @@ export function imageTests(
       if (tags.length === 0) return filter.excludes(registry, repository)
       return tags.every(({ tag }) => filter.excludes(registry, repository, tag))
     },
-    isOpen: (image) =>
-      imageAccess(network()?.imageAccess.settings() ?? resolveConfig(config).access, image).isOpen,
+    isOpen: (image) => imageAccess(network()?.imageAccess.settings() ?? config.access, image).isOpen,
   }
 }
 

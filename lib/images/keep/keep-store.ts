@@ -38,7 +38,7 @@ export function keepStore(options: KeepStoreOptions) {
     isOffered: (registry, digest) => network()?.catalog.hasLocal(registry, digest) === true,
     isOnPeer: (registry, digest) => Boolean(network()?.catalog.findHolders(registry, digest, 1).holders),
     registryOf: (image) =>
-      config().transfer?.metered || image.isImport || !isOpen(image) ? undefined : registryClient,
+      config().transfer.metered || image.isImport || !isOpen(image) ? undefined : registryClient,
     claim: (image, digests, signal) =>
       claimBlobs(
         image,

@@ -14,7 +14,6 @@ import type { AdminActions } from '../../base/core/ops-view.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { ListPods } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Service, Subscribable } from '../../base/core/ports.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { withoutKept } from '../../base/core/store-view.ts'
 import { Poll } from '../../base/system/poll.ts'
 import { every } from '../../base/system/ticker.ts'
@@ -181,7 +180,7 @@ function keepOnNetwork(
   const describe = buildDescriber(local, network)
   const backlog = new Backlog({ ...common, policy, describe, metrics: rest.metrics })
   local.onFirstUse = (build) => void backlog.add(build)
-  const isMetered = () => config().transfer?.metered === true
+  const isMetered = () => config().transfer.metered
 
   const reconciler = new KeepReconciler({
     ...common,
@@ -215,7 +214,7 @@ function keepOnNetwork(
     return acceptsDownload(
       {
         isMetered: isMetered(),
-        acceptsOrders: config().spread !== false,
+        acceptsOrders: config().spread,
         zone: members?.self().record.zone ?? '',
       },
       { isMetered: flags.isMetered === true, zone: members?.get(sender)?.record.zone },
@@ -237,9 +236,7 @@ function keepOnNetwork(
 
   async function onReport(report: UseReport): Promise<boolean> {
     const found =
-      resolveConfig(config()).access.outageAudience === 'namespaces'
-        ? await podUsers?.identify(report.current)
-        : undefined
+      config().access.outageAudience === 'namespaces' ? await podUsers?.identify(report.current) : undefined
     reconciler.used({ ...report, current: found?.uses ?? report.current })
     return found?.isComplete !== false
   }

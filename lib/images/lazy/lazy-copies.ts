@@ -93,7 +93,7 @@ export class LazyCopies implements Service {
     if (lazy !== true || source !== 'peer' || registry === undefined) return
     const { transfer, store } = this.#options.config()
     const { repository = '', target: digest = '' } = report.content ?? {}
-    if (transfer?.lazyPulls !== true || store.type !== 'containerd' || !isDigest(digest)) return
+    if (!transfer.lazyPulls || store.type !== 'containerd' || !isDigest(digest)) return
     this.#readMs = this.#options.clock.monotonicMs()
     this.#add({ registry, repository, tag: undefined, digest })
   }
@@ -163,7 +163,7 @@ export class LazyCopies implements Service {
     const answer = await lookUp(digest)
     if (!answer.found) throw new Error(answer.detail)
     const config = this.#options.config()
-    const maxPercent = config.transfer?.lazyMaxDiskPercent ?? 0
+    const maxPercent = config.transfer.lazyMaxDiskPercent
     if (sizeBytes > spareBytes(await contentDisk(config, source), maxPercent))
       throw new Error(
         `the copy would raise the disk usage of ${source.contentPath} above ${maxPercent}%; free disk space or increase ${advice.key('transfer.lazyMaxDiskPercent')}`,

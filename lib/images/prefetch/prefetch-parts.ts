@@ -14,7 +14,6 @@ import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { ListPods } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Subscribable } from '../../base/core/ports.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { byDigest } from '../../mirror/access/verdict.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -99,9 +98,9 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions) {
     hasFlights: () => network()?.flights.hasRoles() === true,
     async spareBytes() {
       const disk = await contentDisk(config(), network()?.store.source())
-      return disk && spareBytes(disk, resolveConfig(config()).diskLimits.admit)
+      return disk && spareBytes(disk, config().diskLimits.admit)
     },
-    mayCrossZones: () => config().transfer?.metered !== true,
+    mayCrossZones: () => !config().transfer.metered,
     isInImage: (registry, digest) => network()?.catalog.localOrigin(registry, digest).heldIn.length !== 0,
     isPulling: () => options.priority.hasOwnPull(),
   })

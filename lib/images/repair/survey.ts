@@ -18,7 +18,6 @@ import {
   type RepairFailure,
   type RepairTarget,
 } from '../../base/core/repair.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { formatSize } from '../../base/core/units.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -139,11 +138,11 @@ async function obstacleTo(
   layers: readonly MissingLayer[],
   { config, network, store }: SurveySources,
 ): Promise<RepairFailure | undefined> {
-  if (config.retainLayers !== true && (await store.discardsLayersOf(manifest))) {
+  if (!config.retainLayers && (await store.discardsLayersOf(manifest))) {
     const detail = `containerd would discard the layers again; ${advice.set({ retainLayers: true })}`
     return { code: 'NOT_RETAINED', detail }
   }
-  const { admit } = resolveConfig(config).diskLimits
+  const { admit } = config.diskLimits
   const spare = spareBytes(await contentDisk(config, network.store.source()), admit)
   if (bytesOf(layers) <= spare) return undefined
   const detail = `the layers need ${formatSize(bytesOf(layers))}, but the image disk has ${formatSize(spare)} left below ${admit} %; free disk space`

@@ -150,7 +150,7 @@ export class LayerRetention {
 
 /** Undefined if the node shares no images of CRI, the only client that discards layers. */
 export async function createLayerRetention(
-  { store, retainLayers = false }: NodeConfig,
+  { store, retainLayers }: NodeConfig,
   options: Omit<LayerRetentionOptions, 'isEnabled' | 'open'>,
 ): Promise<LayerRetention | undefined> {
   if (store.type !== 'containerd' || !sharesCriImages(store)) return undefined

@@ -15,7 +15,6 @@ import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { Subscribable } from '../../base/core/ports.ts'
 import type { Reference } from '../../base/core/reference.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import type { ImagePuller } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { readAuthority } from '../../cluster/trust/authority.ts'
@@ -55,7 +54,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
     clock,
     metrics,
     log: options.log.child({ part: 'spread' }),
-    isAllowed: () => settings.current().config.spread !== false,
+    isAllowed: () => settings.current().config.spread,
     isMirrored: (registry) => isMirrored(settings.current().mirrors, registry),
     nameOf: (peerId) => network()?.membership.get(peerId)?.record.name ?? peerId,
     emit: (event) => options.emit({ kind: 'spread', ...event }),
@@ -95,7 +94,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
       )
     },
     disk: () => contentDisk(settings.current().config, network()?.store.source()),
-    defaultMaxDiskPercent: () => resolveConfig(settings.current().config).diskLimits.admit,
+    defaultMaxDiskPercent: () => settings.current().config.diskLimits.admit,
     async authority(folder) {
       const { trustAuthority: own, trustKubelet } = settings.current().config
       if (folder !== undefined) return (await readAuthority(folder, clock.wallMs())).serverCa
@@ -151,7 +150,7 @@ function createSpreadUpstream({
 /** Whether an image requires `--private`. */
 function isPrivate({ config }: NodeSettings, { registry, repository, tag }: Reference): boolean {
   // Without a list, the registry decides. An order has no more access than a pod without a pull secret.
-  const isNamed = isListedPrivate(resolveConfig(config).access, { registry, repository })
+  const isNamed = isListedPrivate(config.access, { registry, repository })
   return isNamed || offerFilter(config).excludes(registry, repository, tag)
 }
 

@@ -1,4 +1,4 @@
-import { hasPrivateImages } from '../../base/core/resolved-config.ts'
+import { hasPrivateImages } from '../../base/core/access-policy.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import type { Endpoints } from './endpoints.ts'
 import type { Evidence } from './evidence.ts'

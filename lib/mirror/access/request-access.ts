@@ -1,6 +1,6 @@
+import { hasPrivateImages } from '../../base/core/access-policy.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
 import type { BlobName, LookupQuery } from '../../base/core/lookup.ts'
-import { hasPrivateImages } from '../../base/core/resolved-config.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import type { OpenImages } from './open-images.ts'
 import { type ManifestStore, PulledManifests } from './pulled-manifests.ts'

@@ -1,4 +1,5 @@
 import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'
+import { hasOutageException } from '../../base/core/access-policy.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import {
   type CatalogService,
@@ -14,7 +15,6 @@ import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Rng, Service } from '../../base/core/ports.ts'
 import { isRepository } from '../../base/core/reference.ts'
-import { hasOutageException } from '../../base/core/resolved-config.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import { shuffled } from '../../base/core/shuffled.ts'
 import { isLocalHost } from '../../base/system/local-host.ts'

@@ -4,7 +4,6 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 import type { OfferFilter } from '../../base/core/reference.ts'
 import type { Settings } from '../../base/core/settings.ts'
 import type { FlightMemory, FlightsOptions } from './options.ts'
-import { defaultFlightSettings } from './planner/settings.ts'
 import { createFlightsService, type FlightsService } from './service.ts'
 
 type Derived = 'self' | 'members' | 'memberOf' | 'registriesOf' | 'isNamed' | 'isEnabled' | 'hasLocal'
@@ -35,7 +34,7 @@ export function createNodeFlights(parts: FlightsParts): FlightsService {
     isEnabled: (registry) =>
       isMirrored(settings.current().mirrors, registry) && settings.current().flights?.(registry) !== false,
     hasLocal: (registry, digest) => catalog.hasLocal(registry, digest),
-    settings: { patienceMs: config.flightPatienceMs ?? defaultFlightSettings.patienceMs },
+    settings: { patienceMs: config.flightPatienceMs },
     log: parts.log.child({ part: 'flights' }),
   })
 }

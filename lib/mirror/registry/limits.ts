@@ -2,6 +2,7 @@ import { normaliseTransfer } from '../../base/config/transfer-section.ts'
 import type { TransferConfig } from '../../base/core/config.ts'
 import { type ConnectionBounds, unauthenticatedLimits } from '../../base/core/connection-limits.ts'
 import type { KeyPair, Revocation } from '../../base/core/credentials.ts'
+import { type DiskLimits, diskLimits } from '../../base/core/disk-space.ts'
 import { defaultFlightSettings } from '../flights/planner/settings.ts'
 
 /** The credentials that workers need. They exclude the identity key and the PSK. */
@@ -25,6 +26,7 @@ export interface RegistryTuning {
   readonly stallTimeoutMs: number
   /** These limits apply to all workers together. */
   readonly transfer: TransferConfig
+  readonly diskLimits: DiskLimits
 }
 
 /** The limits of one worker. */
@@ -71,5 +73,6 @@ export const defaultRegistryLimits: RegistryLimits = {
   maxPeerConnections: 256,
   transferMemoryBytes: 48 * 2 ** 20,
   transfer: normaliseTransfer(),
+  diskLimits: diskLimits(),
   maxPipelined: 16,
 }

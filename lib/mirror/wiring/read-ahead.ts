@@ -1,8 +1,7 @@
 import { statfs } from 'node:fs/promises'
 import type { CatalogService, MembershipService } from '../../base/core/cluster.ts'
-import type { TransferConfig } from '../../base/core/config.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
 import type { DiskLimits } from '../../base/core/disk-space.ts'
-import { diskLimits } from '../../base/core/disk-space.ts'
 import { createUnlinkedFile } from '../../base/system/unlinked-file.ts'
 import { mapsPathOf } from '../registry/integrity/service.ts'
 import { ReadAhead, type ReadAheadOptions } from '../routing/read-ahead.ts'
@@ -15,7 +14,8 @@ const memoryFileSystems = [0x01021994, 0x858458f6]
 interface Parts extends Pick<ReadAheadOptions, 'sources' | 'flights'> {
   readonly catalog: CatalogService
   readonly membership: MembershipService
-  readonly transfer: () => TransferConfig
+  /** The current values, which a reload can change. */
+  readonly limits: () => Pick<NodeConfig, 'transfer' | 'diskLimits'>
 }
 
 /** Connects the read-ahead to the data directory. */
@@ -23,7 +23,7 @@ export function createReadAhead(
   { config, clock, log, metrics }: PeerNetworkOptions,
   parts: Parts,
 ): ReadAhead {
-  const { catalog, membership, transfer, sources, flights } = parts
+  const { catalog, membership, limits, sources, flights } = parts
   const { dataDir } = config
   return new ReadAhead({
     sources,
@@ -33,10 +33,9 @@ export function createReadAhead(
     log,
     hasLocal: (registry, digest) => catalog.hasLocal(registry, digest),
     nameOf: (peerId) => membership.get(peerId)?.record.name,
-    maxBytes: () => transfer().readAheadBytes ?? 0,
+    maxBytes: () => limits().transfer.readAheadBytes,
     async createFile(neededBytes) {
-      const limits = diskLimits(transfer().evictionPercent)
-      const file = await createSpoolFile(dataDir, neededBytes, limits).catch(() => undefined)
+      const file = await createSpoolFile(dataDir, neededBytes, limits().diskLimits).catch(() => undefined)
       if (file === undefined)
         log.info(
           { dataDir, neededBytes },

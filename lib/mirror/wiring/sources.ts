@@ -1,5 +1,5 @@
 import { complete } from '../../base/core/compose.ts'
-import type { TransferConfig } from '../../base/core/config.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
 import type { ContentStore, StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { parseManifest } from '../../base/core/manifest.ts'
@@ -22,7 +22,7 @@ type Parts = Pick<SourceSelectorOptions, 'catalog' | 'membership' | 'quarantine'
   Omit<ManifestReaderOptions, 'order' | 'onUnresponsive' | 'clock'> & {
     readonly rpc: PeerRpc
     readonly downloads: () => FlightsService
-    readonly transfer: () => TransferConfig
+    readonly limits: () => Pick<NodeConfig, 'transfer' | 'diskLimits'>
   }
 
 export interface NodeSources {

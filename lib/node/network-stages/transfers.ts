@@ -1,4 +1,3 @@
-import { transferOf } from '../../base/config/transfer-section.ts'
 import { complete } from '../../base/core/compose.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { createNodeFlights } from '../../mirror/flights/create.ts'
@@ -15,15 +14,14 @@ export function createTransferServices(
 ) {
   const { config, credentials, settings, clock, log, metrics } = options
   const { host, rpc, membership, catalog, store, integrity } = parts
-  let transfer = transferOf(config)
-  let { stallTimeoutMs } = config.registry
+  let current = config
   const quarantine = createQuarantine({
     dataDir: config.dataDir,
     rpc,
     connector: host,
     clock,
     metrics,
-    lengthMs: () => transfer.quarantineMs,
+    lengthMs: () => current.transfer.quarantineMs,
     nameOf: (peerId) => membership.get(peerId)?.record.name ?? peerId,
     reverify: (digest) => integrity.reverify(digest),
     changed(peerId, state) {
@@ -44,8 +42,11 @@ export function createTransferServices(
       credentials,
       roundTripMs: parts.roundTripMs,
       downloads: () => late.flights.get(),
-      transfer: () => transfer,
-      settings: () => ({ stallTimeoutMs, isMetered: transfer.metered === true }),
+      limits: () => current,
+      settings: () => ({
+        stallTimeoutMs: current.registry.stallTimeoutMs,
+        isMetered: current.transfer.metered,
+      }),
     }),
   )
   late.selector.provide(sources.selector)
@@ -64,7 +65,7 @@ export function createTransferServices(
       memory: options.flightMemory,
       datagrams: parts.datagrams.flights,
       rpc,
-      maxConcurrentUploads: () => transfer.upload.atOnce,
+      maxConcurrentUploads: () => current.transfer.upload.atOnce,
       isWithheld: (digest) => integrity.isWithheld(digest),
       spoolOf: (digest) => sources.readAhead.spools.get(digest),
       sources: sources.selector,
@@ -72,8 +73,7 @@ export function createTransferServices(
   )
   late.flights.provide(flights)
   function setTransferLimits(next: NodeConfig): void {
-    transfer = transferOf(next)
-    stallTimeoutMs = next.registry.stallTimeoutMs
+    current = next
   }
   return { quarantine, sources, flights, setTransferLimits }
 }

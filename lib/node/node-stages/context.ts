@@ -40,7 +40,7 @@ export function createNodeContext(
   const { metrics, ...exporter } = createMetrics(
     complete({
       log,
-      spegel: config.metrics?.spegelNames === false ? undefined : () => clock.wallMs(),
+      spegel: config.metrics.spegelNames ? () => clock.wallMs() : undefined,
       strict: undefined,
       table: undefined,
     }),

@@ -21,7 +21,7 @@ export function fallbackStep(
   const { upstream, settings } = sources
   const stepOf = stepsOf('fallback')
   if (hosts.next.length === 0) {
-    const { disableDefaultRegistryEndpoint, blockedRegistries = [] } = settings.current().config
+    const { disableDefaultRegistryEndpoint, blockedRegistries } = settings.current().config
     const why = blockedRegistries.includes(registry)
       ? `: blockedRegistries lists ${registry}`
       : disableDefaultRegistryEndpoint

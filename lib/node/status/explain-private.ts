@@ -5,7 +5,6 @@ import { advice } from '../../base/core/advice.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'
 import { type Reference, tryParseReference } from '../../base/core/reference.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { within } from '../../base/system/within.ts'
 import { adviceOn, type OutageProof } from '../../mirror/access/outage-decision.ts'
@@ -27,8 +26,7 @@ export function withAuthorization(
   const { registry, repository, tag = 'latest', digest } = reference
   const name = { registry, repository, reference: digest ?? tag }
   if (imageAccess.images.accessOfName(name, 'obstructed').isOpen) return found
-  const condition =
-    resolveConfig(settings.current().config).access.mode === 'list' ? '' : ' unless the image is public'
+  const condition = settings.current().config.access.mode === 'list' ? '' : ' unless the image is public'
   const held = found.digest !== null && isDigest(found.digest) ? { ...name, digest: found.digest } : undefined
   if (held !== undefined && imageAccess.images.responseAbout(held) === 'missing') {
     const verdict = `${registry} must authorize the pull, but responds 404 to anonymous requests; see ${advice.command(`explain ${found.query}`)}`
@@ -91,7 +89,7 @@ export async function explainPrivate(
   if (imageAccess === undefined || tags === undefined) return undefined
   const stepOf = stepsOf('rule')
   const name = { registry, repository, reference: digest ?? tag, builds }
-  const mode = resolveConfig(settings.current().config).access.mode
+  const mode = settings.current().config.access.mode
   // A pull needs no verdict under `credentials`, but the reason for a refusal does.
   if (mode === 'credentials') await imageAccess.images.refresh(name)
   const { isOpen, reason } = await imageAccess.images.decide(name)

@@ -25,7 +25,7 @@ export function mirrorCertificateFault(
 ): CheckResult | undefined {
   const { listen, plainListen } = config.registry
   const url = mirrorUrl(listen)
-  const isPlain = plainListen !== undefined && config.manageHosts !== true
+  const isPlain = plainListen !== undefined && !config.manageHosts
   if (config.store.type !== 'containerd' || url === undefined || isPlain) return undefined
   const problem =
     chainProblem(serving.certPem, serverCaPem, serverAuthUsage, nowMs) ??

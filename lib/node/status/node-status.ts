@@ -1,8 +1,6 @@
-import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
 import type { ReadyView, StatusView } from '../../base/core/ops-view.ts'
 import { formatEndpoint, type Member } from '../../base/core/peer.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { version } from '../../base/system/version.ts'
 import { keepView } from '../../images/keep/status.ts'
@@ -40,7 +38,7 @@ export function statusView(sources: StatusSources): StatusView {
     startedAt: new Date(startedMs).toISOString(),
     uptimeMs: Math.max(0, clock.wallMs() - startedMs),
     sharing: { active: network !== undefined, reason: sharingReason(sources) },
-    ...tagsOf(config),
+    resolveTags: config.tagModes,
     ...privateOf(sources),
     ...(misconfigured.length === 0
       ? {}
@@ -78,15 +76,10 @@ export function statusView(sources: StatusSources): StatusView {
   }
 }
 
-function tagsOf(config: NodeConfig): Pick<StatusView, 'resolveTags'> {
-  const { tagModes } = resolveConfig(config)
-  return tagModes.size === 0 ? {} : { resolveTags: Object.fromEntries(tagModes) }
-}
-
 /** The `private` setting. `open` lists the air-gapped registries, which cannot authorize pulls. */
 function privateOf({ settings, mirror }: StatusSources): Pick<StatusView, 'private'> {
   const { config } = settings.current()
-  const { mode, listed: images } = resolveConfig(config).access
+  const { mode, listed: images } = config.access
   if (mode === 'list') return images.length === 0 ? {} : { private: { images, open: [] } }
   const network = mirror.network()
   const withoutRule =

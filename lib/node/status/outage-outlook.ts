@@ -1,11 +1,11 @@
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
+import { hasOutageException } from '../../base/core/access-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import { isInCluster } from '../../base/core/cluster.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { ImageView, NodeView, Page } from '../../base/core/ops-view.ts'
-import { hasOutageException, resolveConfig } from '../../base/core/resolved-config.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 import { within } from '../../base/system/within.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
@@ -125,7 +125,7 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
       if (isComplete === undefined) return item
       if (!isComplete) obstacle ??= 'incomplete'
       const reason = obstacle ?? access.reason
-      const { mode } = resolveConfig(settings.current().config).access
+      const { mode } = settings.current().config.access
       const lacksEvidence = mode !== 'list' && (reason === 'private' || reason === 'unverified')
       const withoutRegistry = {
         pullable: obstacle === undefined,

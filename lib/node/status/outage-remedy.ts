@@ -3,7 +3,6 @@ import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
 import { missingLayersFix } from '../../base/core/repair.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 
 interface RemedyFacts {
@@ -47,7 +46,7 @@ export function remedyOf(
 
 /** The next step towards serving a private image, in an outage, to the namespaces that run it. */
 export function namespacesRemedy(config: NodeConfig, hasSecondEntry: boolean): string {
-  if (resolveConfig(config).access.outageAudience !== 'namespaces')
+  if (config.access.outageAudience !== 'namespaces')
     return advice.set({ 'public.duringOutage': 'namespaces' })
   if (!hasSecondEntry) return advice.set({ resolveTags: 'current', manageHosts: true })
   return config.keepUsed === undefined ? advice.set({ 'keepUsed.enabled': true }) : 'run it in a pod'

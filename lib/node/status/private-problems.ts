@@ -1,5 +1,6 @@
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import { findLikelyTypo, hashPrivate } from '../../base/config/private-names.ts'
+import { unrestrictedAccess } from '../../base/core/access-policy.ts'
 import type { UpstreamView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import { type CatalogService, isMirrored, type MirrorSet } from '../../base/core/cluster.ts'
@@ -8,7 +9,6 @@ import { isReachable, type Member } from '../../base/core/peer.ts'
 import { type PrivateProblem, privateProblemCodes } from '../../base/core/private-problem.ts'
 import { type Problem, problem } from '../../base/core/problems.ts'
 import { withoutProxyHint } from '../../base/core/proxy-hint.ts'
-import { resolveConfig, unrestrictedAccess } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { ImageAccessService } from '../../mirror/access/service.ts'
 
@@ -39,7 +39,7 @@ export function privateProblems(
   upstreams: readonly UpstreamView[] = [],
 ): Misconfiguration[] {
   if (network === undefined) return []
-  const { mode, listed: entries, outageAudience } = resolveConfig(config).access
+  const { mode, listed: entries, outageAudience } = config.access
   const problems = settingMismatch(network.membership.members())
   const add = (reason: PrivateProblem['reason'], detail: string | undefined) => {
     if (detail !== undefined) problems.push(found(reason, detail))

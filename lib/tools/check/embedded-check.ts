@@ -64,7 +64,7 @@ async function lostPolicy(config: NodeConfig, hosts: HostsSnapshot, plan: Regist
   const lost = blocksLostWithEmbeddedMirror(files, plan, blockSettingsOf(config))
   return [
     unsharedProblem(unsharedRegistries(hosts.embeddedRegistries, plan.mirrors)),
-    lostBlocksProblem(lost, [...(config.blockedRegistries ?? []), ...lost]),
+    lostBlocksProblem(lost, [...config.blockedRegistries, ...lost]),
   ].filter((detail) => detail !== undefined)
 }
 

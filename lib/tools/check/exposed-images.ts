@@ -5,7 +5,6 @@ import { type CheckResult, warning } from '../../base/core/check-line.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import { listClusterImages } from './cluster-images.ts'
@@ -28,7 +27,7 @@ export async function exposedImagesResult(
   plan: RegistriesPlan,
   ops: Pick<NodeQuestions, 'listImages'>,
 ): Promise<CheckResult | undefined> {
-  const { access } = resolveConfig(config)
+  const { access } = config
   if (access.mode !== 'list') return undefined
   // These images are open only because the list omits them.
   const withoutList = { ...access, mode: 'credentials', listed: [] } as const

@@ -3,6 +3,7 @@ import { unknownHostsProblem } from '../../adapters/hosts-toml/upstream-hosts.ts
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
+import { hasOutageException } from '../../base/core/access-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import { type CheckLine, type CheckResult, ok, warning, wrong } from '../../base/core/check-line.ts'
@@ -10,7 +11,6 @@ import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView, StatusView } from '../../base/core/ops-view.ts'
 import { privateProblemCodes } from '../../base/core/private-problem.ts'
-import { hasOutageException, resolveConfig } from '../../base/core/resolved-config.ts'
 import { withoutPassword } from '../../base/core/secret-text.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import { exposedImagesResult } from './exposed-images.ts'
@@ -30,7 +30,7 @@ export async function privateLines(
   ops: Pick<NodeQuestions, 'listImages'>,
   status?: Pick<StatusView, 'registries' | 'privateProblems'>,
 ): Promise<CheckLine[]> {
-  const { access } = resolveConfig(config)
+  const { access } = config
   const isAuto = access.mode !== 'list'
   // Under "*", only the running node knows which registries are in use. The installer's test image has a reserved name.
   const inUse =

@@ -33,7 +33,7 @@ export async function serverPortFacts(
   const isServer =
     node === undefined ? existsSync(join(config.dataDir, serverFolder)) : node.status.role === 'server'
   const facts: PortFacts[] = []
-  for (const endpoint of isServer ? (config.supervisor?.listen ?? []) : []) {
+  for (const endpoint of isServer ? config.supervisor.listen : []) {
     const { host, port } = endpoint
     // A connection to a wildcard address reaches the local machine.
     const own = node !== undefined && (await connectProblem(host, port)) === undefined

@@ -6,7 +6,6 @@ import { forEachBounded } from '../../base/core/bounded.ts'
 import { type CheckLine, ok, warning } from '../../base/core/check-line.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { openRegistryClient } from './registry-client.ts'
 
 const maxRegistries = 16
@@ -16,7 +15,7 @@ const what = 'tags'
 export async function tagLines(config: NodeConfig, registries: RegistriesPlan): Promise<CheckLine[]> {
   const { names, wildcard } = registries.mirrors
   const checked = names.filter((name) => resolveTagsOf(config, name) === 'current')
-  const unknown = [...resolveConfig(config).tagModes.keys()].filter(
+  const unknown = Object.keys(config.tagModes).filter(
     (name) => name !== '*' && !isMirrored(registries.mirrors, name),
   )
   const lines: CheckLine[] = unknown.map((name) => ({
@@ -40,7 +39,7 @@ export async function tagLines(config: NodeConfig, registries: RegistriesPlan): 
   })
   // With `private: credentials`, private-check.ts reports the registries with unknown hosts.
   const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
-  if (unknownHosts !== undefined && resolveConfig(config).access.mode === 'list')
+  if (unknownHosts !== undefined && config.access.mode === 'list')
     lines.push({ what, ...warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts) })
   if (wildcard && resolveTagsOf(config, '*') === 'current') {
     lines.push({

@@ -1,7 +1,7 @@
+import { hasPrivateImages } from '../../base/core/access-policy.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { StatusView } from '../../base/core/ops-view.ts'
-import { hasPrivateImages, resolveConfig } from '../../base/core/resolved-config.ts'
 import { isOlder, oldestPeerVersion } from '../../base/core/versions.ts'
 import type { CliContext } from './context.ts'
 
@@ -20,11 +20,7 @@ export function checkUpgrade(context: CliContext, running: StatusView, next: Nod
       },
     )
   // A node without private images announces no evidence that an image is public.
-  if (
-    running.private === undefined &&
-    hasPrivateImages(resolveConfig(next).access) &&
-    running.members.alive > 1
-  )
+  if (running.private === undefined && hasPrivateImages(next.access) && running.members.alive > 1)
     context.note(
       'warning: this host begins to protect private images. Until the other hosts do too, it gets their images only if a registry authorizes the pull, so not their imports, and nothing in an outage. Upgrade them now, or add "private: credentials" to their config.yaml, which needs no restart.',
     )

@@ -219,7 +219,7 @@ const operatorFiles = {
 it('the second entry changes no server, and leaves pushes and logins to it', async (t) => {
   const { config, configure, lay, read } = await setUp(t, mirrors, {}, 'certs.d')
   await lay(operatorFiles)
-  const { written } = await configure({ config: { ...config, currentTags: [] } })
+  const { written } = await configure({ config: { ...config, tagModes: { '*': true } } })
   const servers = () => Promise.all(written.map(async (folder) => ({ ...(await read(folder)), host: {} })))
   const before = await servers()
   await configure()

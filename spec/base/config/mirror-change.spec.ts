@@ -10,6 +10,7 @@ const table: readonly (readonly [what: string, after: string, change: keyof Mirr
   ['the log level', `${before}\nlog: { level: debug }`, 'nothing'],
   ['transfer limits', `${before}\ntransfer: { upload: { rate: 5MiB/s } }`, 'bounds'],
   ['a transfer limit', `${before}\ntransfer: { stripeWidth: 2 }`, 'bounds'],
+  ['the disk limits', `${before}\nkeepUsed: { evictionPercent: 95 }`, 'bounds'],
   ['the stall timeout', 'registry: { listen: "0.0.0.0:6443", stallTimeout: 1s }', 'bounds'],
   ['the registry port', 'registry: { listen: "0.0.0.0:7443" }', 'listener'],
   ['the worker count', 'registry: { listen: "0.0.0.0:6443", workers: 3 }', 'listener'],

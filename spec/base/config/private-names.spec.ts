@@ -2,9 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import type { StarlingError } from '../../../lib/base/core/errors.ts'
-import { resolveConfig } from '../../../lib/base/core/resolved-config.ts'
 import { imageAccess } from '../../../lib/mirror/access/rules/image-access.ts'
-import { resolvedAccess } from '../../support/access-settings.ts'
 
 const configOf = (text: string) => parseConfig(text, 'c.yaml', { hostname: 'h' })
 
@@ -24,19 +22,19 @@ describe('private', () => {
   ] as const) {
     it(`${written}: ${registry}/${repository} is ${expected ? 'private' : 'public'}`, () => {
       assert.equal(
-        imageAccess(resolvedAccess(configOf(`private: ${written}\n`)), { registry, repository }).isOpen,
+        imageAccess(configOf(`private: ${written}\n`).access, { registry, repository }).isOpen,
         !expected,
       )
     })
   }
 
-  it('credentials shares imports unless public.imports is false, and keeps the released type of the setting', () => {
+  it('credentials shares imports unless public.imports is false', () => {
     const read = (text: string) => {
       const config = configOf(`private: ${text}`)
-      return [resolveConfig(config).access.mode, config.private, config.public?.imports]
+      return [config.access.mode, config.access.sharesImports]
     }
-    assert.deepEqual(read('credentials\npublic: {duringOutage: true}'), ['credentials', 'auto', true])
-    assert.deepEqual(read('credentials\npublic: {imports: false}'), ['credentials', 'auto', false])
+    assert.deepEqual(read('credentials\npublic: {duringOutage: true}'), ['credentials', true])
+    assert.deepEqual(read('credentials\npublic: {imports: false}'), ['credentials', false])
   })
 
   for (const [written, message] of [

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { resolveConfig } from '../../../lib/base/core/resolved-config.ts'
 import { configWith } from '../../support/fixtures.ts'
 
 it('every disk limit follows evictionPercent, even while keeping is off', () => {
@@ -10,7 +9,7 @@ it('every disk limit follows evictionPercent, even while keeping is off', () => 
     [{ keepUsed: { evictionPercent: 70 }, transfer: { lazyMaxDiskPercent: 0 } }, [0, 65, 69, 70]],
   ] as const) {
     const config = configWith(keys)
-    const { admit, spool, eviction } = resolveConfig(config).diskLimits
+    const { admit, spool, eviction } = config.diskLimits
     assert.deepEqual([config.transfer?.lazyMaxDiskPercent, admit, spool, eviction], expected)
   }
 })

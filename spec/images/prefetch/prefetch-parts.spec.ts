@@ -11,6 +11,7 @@ import { createValue } from '../../../lib/base/core/value.ts'
 import { createLogger } from '../../../lib/base/system/logger.ts'
 import { startPrefetch } from '../../../lib/images/prefetch/prefetch-parts.ts'
 import type { PeerNetwork } from '../../../lib/mirror/wiring/peer-network-parts.ts'
+import { configWith } from '../../support/fixtures.ts'
 import { quietPorts } from '../../support/store-testing.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
@@ -38,7 +39,9 @@ async function start(t: TestContext, evictionPercent = 85) {
   const { service, stop } = startPrefetch(socket, {
     ...quietPorts(),
     log: createLogger({ level: 'error' }),
-    settings: createValue({ config: { dataDir: path, prefetch: { evictionPercent } } } as NodeSettings),
+    settings: createValue({
+      config: configWith({ dataDir: path, prefetch: { enabled: true }, keepUsed: { evictionPercent } }),
+    } as NodeSettings),
     network: () => network,
     priority: { hasOwnPull: () => false },
     uses: {

@@ -3,7 +3,6 @@ import { writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import type { NodeConfig, PublicConfig } from '../../../lib/base/core/config.ts'
 import { type Digest, isDigest } from '../../../lib/base/core/digest.ts'
 import { mediaTypes } from '../../../lib/base/core/media-types.ts'
 import { isLocalHost } from '../../../lib/base/system/local-host.ts'
@@ -14,7 +13,7 @@ import { HeldImages, stepIntervalMs } from '../../../lib/mirror/access/held-imag
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../../lib/mirror/access/messages.ts'
 import { OpenImages } from '../../../lib/mirror/access/open-images.ts'
 import { checkPull } from '../../../lib/mirror/access/pull-checks.ts'
-import { resolvedAccess } from '../../support/access-settings.ts'
+import { type GivenAccess, resolvedAccess } from '../../support/access-settings.ts'
 import {
   type Announcements,
   announcementsOf,
@@ -53,13 +52,13 @@ interface NodeOptions {
  * Nodes with a real client and real evidence, a scripted registry and a manual clock. The first node leads every image, and
  * the nodes in `state.nodes` see each other's grants and marks.
  */
-export async function startWorld(script: Script, exceptions: Partial<PublicConfig> = {}) {
+export async function startWorld(script: Script, exceptions: GivenAccess['public'] = {}) {
   const cleanup = new AsyncDisposableStack()
   const state = {
     script,
     ms: 0,
     hostCount: 1 as number | undefined,
-    private: 'credentials' as NonNullable<NodeConfig['private']> | 'credentials',
+    private: 'credentials' as NonNullable<GivenAccess['private']>,
     requests: [] as string[],
     delay: Promise.resolve(),
     nodes: [] as { images: OpenImages; held: HeldImages; announced: Announcements }[],
@@ -104,10 +103,8 @@ export async function startWorld(script: Script, exceptions: Partial<PublicConfi
     const settings = () =>
       resolvedAccess({
         hasWithheld: (registry) => grants.hasWithheld(registry),
-        ...(state.private === 'credentials'
-          ? ({ private: 'auto', privateMode: state.private } as const)
-          : { private: state.private }),
-        public: { imports: false, repositories: [], duringOutage: false, ...exceptions },
+        private: state.private,
+        public: exceptions,
       })
     const grants = new Grants({ catalog, evidence, settings, clock })
     const client = cleanup.use(Object.assign(new ObservedClient(hosts), { probes }))

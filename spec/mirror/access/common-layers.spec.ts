@@ -19,7 +19,7 @@ const manifest = (fields: object) =>
   Buffer.from(JSON.stringify({ config: { digest: fakeDigest('config') }, layers: [layer], ...fields }))
 
 describe("another private repository's blob", () => {
-  const settings = { private: 'auto', privateMode: 'credentials' } as const
+  const settings = { private: 'credentials' } as const
   const request = {
     registry,
     repository: 'mail',

@@ -10,7 +10,6 @@ import { byDigest } from '../../../lib/mirror/access/verdict.ts'
 import { TagNotes } from '../../../lib/mirror/tags/tag-notes.ts'
 import { TagPulls } from '../../../lib/mirror/tags/tag-pulls.ts'
 import { quiet } from '../../cluster/catalog/replica/catalog-node.ts'
-import { resolvedAccess } from '../../support/access-settings.ts'
 import { fakeCatalog, fakeDigest } from '../../support/fake-cluster.ts'
 import { fc } from '../../support/fast-check.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
@@ -50,7 +49,7 @@ function startNode(dataDir: string) {
     setMarks: replace,
     setTagNotes: replace,
   }
-  const settings = resolvedAccess(parseConfig('private: credentials', '/x/config.yaml', { hostname: 'h' }))
+  const settings = parseConfig('private: credentials', '/x/config.yaml', { hostname: 'h' }).access
   const evidence = new Evidence(dataDir, quiet)
   const grants = new Grants({ catalog, evidence, clock, settings: () => settings })
   const notes = new TagNotes({

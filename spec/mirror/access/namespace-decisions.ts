@@ -8,7 +8,6 @@ import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
 import { type PodSandbox, userIdOf } from '../../../lib/base/core/pods.ts'
 import { NamespaceAccess } from '../../../lib/mirror/access/namespace-access.ts'
 import { type ImageFacts, imageAccess } from '../../../lib/mirror/access/rules/image-access.ts'
-import { resolvedAccess } from '../../support/access-settings.ts'
 import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
 
 export const digest = fakeDigest('api')
@@ -73,7 +72,7 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
       accessOf: (name, registryState, more) =>
         name.digest === situation.publicBuild
           ? { isOpen: true, reason: 'public' }
-          : imageAccess(resolvedAccess(configOf(mode)), name, {
+          : imageAccess(configOf(mode).access, name, {
               hasNeverResponded: false,
               registryState,
               ...more,

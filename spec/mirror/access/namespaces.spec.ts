@@ -6,7 +6,6 @@ import { recordingLog } from '../../support/fake-cluster.ts'
 import {
   allows,
   both,
-  configOf,
   decide,
   digest,
   failed,
@@ -202,11 +201,6 @@ for (const [title, ...args] of [
   ['without the setting', [pod('shop')], { mode: 'false' }],
 ] satisfies [string, ...Parameters<typeof allows>][])
   it(`refuses a private image ${title}`, async () => assert.equal(await allows(args[0], args[1]), false))
-
-it('keeps the meaning of the released values', () => {
-  const values = ['true', 'false', 'namespaces'].map((value) => configOf(value).public?.duringOutage)
-  assert.deepEqual(values, [true, false, false])
-})
 
 it('identifies a pod once the API server responds, but no other pod of the same name', async () => {
   let pods: object[] | undefined

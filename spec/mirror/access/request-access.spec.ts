@@ -29,8 +29,7 @@ function accessWith(options: Partial<RequestAccessOptions> = {}, origin = {}) {
   return new RequestAccess({
     settings: () =>
       resolvedAccess({
-        private: 'auto',
-        privateMode: 'credentials',
+        private: 'credentials',
         public: { imports: true, repositories: ['r.test/open'], duringOutage: false },
         hasNoUpstream: (name) => name === 'unguarded.test',
       }),

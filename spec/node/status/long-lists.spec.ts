@@ -1,13 +1,12 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import type { ImageView } from '../../../lib/base/core/ops-view.ts'
-import { resolveConfig } from '../../../lib/base/core/resolved-config.ts'
 import type { HeldImage } from '../../../lib/mirror/access/verdict.ts'
 import { catalogSizeLine } from '../../../lib/node/status/catalog-size.ts'
 import { outageCounter } from '../../../lib/node/status/outage-count.ts'
 import { maxTracked, withOutageOutlook } from '../../../lib/node/status/outage-outlook.ts'
 import { digestOf, registry } from '../../cluster/catalog/replica/support.ts'
+import { configWith } from '../../support/fixtures.ts'
 
 const kept = { by: ['node-1'], lastUsedAt: null }
 const imageOf = (tag: string, use: Partial<ImageView>) =>
@@ -28,8 +27,8 @@ function listing(items: readonly ImageView[], total: number, queryMs = 0, carrie
     },
     responseAbout: () => 'refused',
   }
-  const config = { private: 'auto', privateMode: 'credentials' } as NodeConfig
-  const { access } = resolveConfig(config)
+  const config = configWith({ private: 'credentials' })
+  const { access } = config
   const network = {
     imageAccess: { images, settings: () => access, unverified: () => [] },
     catalog: { findTag: () => ({ state: 'agreed' }), carriesGrants: () => carriesGrants },

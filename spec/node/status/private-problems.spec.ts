@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { findLikelyTypo, hashPrivate } from '../../../lib/base/config/private-names.ts'
-import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import { privateProblems } from '../../../lib/node/status/private-problems.ts'
-import { resolvedAccess } from '../../support/access-settings.ts'
+import { type GivenAccess, resolvedAccess } from '../../support/access-settings.ts'
 import { fakeCatalog, fakeMember } from '../../support/fake-cluster.ts'
+import { configWith } from '../../support/fixtures.ts'
 
 /** The first setting is this node's. Undefined stands for a node of an earlier release. */
-function reasons(...settings: NodeConfig['private'][]): string[] {
+function reasons(...settings: GivenAccess['private'][]): string[] {
   const members = settings.map((setting, index) => {
     const member = fakeMember(`node-${index}`, { self: index === 0 })
     return {
@@ -23,21 +23,25 @@ function reasons(...settings: NodeConfig['private'][]): string[] {
     catalog: fakeCatalog({ registries: [] }),
     imageAccess: { unverified: () => [], neverResponded: () => false },
   }
-  return privateProblems({ config: {} as NodeConfig, mirrors: { names: [], wildcard: true } }, network).map(
-    ({ reason }) => reason,
-  )
+  return privateProblems(
+    { config: configWith({ private: [] }), mirrors: { names: [], wildcard: true } },
+    network,
+  ).map(({ reason }) => reason)
 }
 
 describe('misconfiguration of private images', () => {
   it('counts nodes of earlier releases as unknown', () =>
-    assert.deepEqual(reasons('auto', undefined, undefined), []))
+    assert.deepEqual(reasons('credentials', undefined, undefined), []))
 
   it('ignores order and redundant entries', () =>
     assert.deepEqual(reasons(['a.io', 'b.io'], ['b.io', 'a.io/team', 'a.io']), []))
 
   it('names the minority, or in a tie the node without a setting', () => {
-    assert.deepEqual(reasons(['a.io'], 'auto', 'auto'), ['node-differs'])
-    assert.deepEqual([reasons([], 'auto'), reasons('auto', [])], [['node-differs'], ['peer-differs']])
+    assert.deepEqual(reasons(['a.io'], 'credentials', 'credentials'), ['node-differs'])
+    assert.deepEqual(
+      [reasons([], 'credentials'), reasons('credentials', [])],
+      [['node-differs'], ['peer-differs']],
+    )
   })
 
   it('advises a proxy unless containerd has failed at the registry too, or the registry responds', () => {
@@ -50,7 +54,10 @@ describe('misconfiguration of private images', () => {
         neverResponded: () => false,
       },
     }
-    const settings = { config: { private: 'auto' } as NodeConfig, mirrors: { names: [], wildcard: true } }
+    const settings = {
+      config: configWith({ private: 'credentials' }),
+      mirrors: { names: [], wildcard: true },
+    }
     const states = [{ state: 'down' }, { state: 'down', failsForContainerd: true }, { state: 'up' }] as const
     const found = states.flatMap((state) =>
       privateProblems(settings, network, [

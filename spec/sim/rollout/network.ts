@@ -72,7 +72,7 @@ export function network(nodes: number, more: Partial<Network> = {}): Network {
     hasMirror: true,
     hasPageCache: false,
     hasTrials: true,
-    readAheadBytes: normaliseTransfer().readAheadBytes ?? 0,
+    readAheadBytes: normaliseTransfer().readAheadBytes,
     ...more,
   }
 }

@@ -92,7 +92,6 @@ it('a new installation keeps the images that have run, and an upgrade does not s
     budget: { percent: 10 },
     exclude: [],
     crossZones: false,
-    evictionPercent: 85,
   }
   assert.deepEqual([configOf().keepUsed, configOf(false).keepUsed], [defaults, undefined])
 })

@@ -31,7 +31,7 @@ export async function serveSnapshotter(
   const kind = snapshotterRequestOf(exchange.request, exchange.headers)
   if (kind === undefined) return false
   // Starling's own commands read in this way when they cannot fall back to the registry.
-  if (deps.limits.transfer.lazyPulls !== true && !exchange.request.fromStarling) {
+  if (!deps.limits.transfer.lazyPulls && !exchange.request.fromStarling) {
     if (kind === 'read') return false
     const message =
       'lazy mounts are declined, so that no running container depends on this mirror; see transfer.lazyPulls'

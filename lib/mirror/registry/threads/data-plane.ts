@@ -4,7 +4,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { BlobReader } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import { diskLimits as limitsAt } from '../../../base/core/disk-space.ts'
 import type { RegistryControl, RequestReport } from '../../../base/core/lookup.ts'
 import type { Endpoint, RegistryEndpoint } from '../../../base/core/peer.ts'
 import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
@@ -70,7 +69,7 @@ export class DataPlane {
     const peers = new PeerClient(credentials, limits, clock)
     this.#peers = peers
     const now = () => clock.monotonicMs()
-    const diskLimits = () => limitsAt(this.#services.limits.transfer.evictionPercent)
+    const diskLimits = () => this.#services.limits.diskLimits
     this.#disputes = new Disputes({ peers, control, log, now, diskLimits, folder: options.mapsPath })
     const maps = new AgreedMaps({ peers, disputes: this.#disputes })
     const store = new LocalStore(reader, limits)

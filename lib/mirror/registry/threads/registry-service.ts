@@ -1,5 +1,4 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { transferOf } from '../../../base/config/transfer-section.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import type { BlobSource } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
@@ -46,8 +45,8 @@ export interface RegistryService extends Service {
 const maxTransferMs = 3_600_000
 const maxRetiring = 2
 
-function tuningOf(config: NodeConfig): RegistryTuning {
-  return { stallTimeoutMs: config.registry.stallTimeoutMs, transfer: transferOf(config) }
+function tuningOf({ registry, transfer, diskLimits }: NodeConfig): RegistryTuning {
+  return { stallTimeoutMs: registry.stallTimeoutMs, transfer, diskLimits }
 }
 
 /** Nothing is opened before `start`, which throws StarlingError PORT_IN_USE. */

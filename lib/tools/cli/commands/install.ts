@@ -252,7 +252,7 @@ async function printJoinCommand(context: CliContext, config: NodeConfig, dataDir
   const { ownAddresses } = await import('../../../cluster/supervisor/key-request.ts')
   const { formatEndpoint } = await import('../../../base/core/peer.ts')
   const [host = '127.0.0.1'] = ownAddresses(config).addresses
-  const url = `https://${formatEndpoint({ host, port: config.supervisor?.listen[0]?.port ?? 9345 })}`
+  const url = `https://${formatEndpoint({ host, port: config.supervisor.listen[0]?.port ?? 9345 })}`
   context.write(
     `\nTo add a host, copy ${dataDir}/server/node-token to it and run:\n\n    starling install agent --server ${url} --token-file node-token\n`,
   )

@@ -3,7 +3,6 @@
 import { type Build, type Entry, isBuild, keyOf, mergeEntries } from '../../../base/archive/import-entries.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { repairCommand } from '../../../base/core/import-record.ts'
-import { resolveConfig } from '../../../base/core/resolved-config.ts'
 import { withWriter } from '../../../images/copies/writer.ts'
 import { importsClient } from '../../../images/import/cluster/client.ts'
 import { formatMessage, StepInput } from '../../../images/import/cluster/messages.ts'
@@ -42,7 +41,7 @@ export async function planImport(call: StepCall): Promise<void> {
 async function planBuilds(call: StepCall, input: StepInput, recorded: readonly Entry[]): Promise<Planned> {
   const { config, options } = call
   const client = importsClient(config.ops.socket)
-  const terms = { ...options, limits: resolveConfig(config).diskLimits }
+  const terms = { ...options, limits: config.diskLimits }
   const staged = input.all('build')
   const repaired = typeof options.repair === 'string' ? readImageName(options.repair) : undefined
   const names = new Set(repaired ? [repaired] : staged.map(({ name }) => name))

@@ -1,7 +1,6 @@
 // The steps of an import that write to the receiving node's store.
 
 import { importArchive } from '../../../base/archive/import-archive.ts'
-import { resolveConfig } from '../../../base/core/resolved-config.ts'
 import { hostPlatform } from '../../../base/system/host-platform.ts'
 import { withImportLock } from '../../../images/copies/lock.ts'
 import { withWriter } from '../../../images/copies/writer.ts'
@@ -24,7 +23,7 @@ export async function receive({ args, options, config, context, stdin }: StepCal
   const line = createProgressLine(`${path} to ${node}`, options.progress)
   const onWait = () => context.note(`waiting for another import on ${node}`)
   // Staged blobs are temporary, and may update a tag on a node above the limit for copies.
-  const maxDiskPercent = Math.max(options.maxDisk ?? 0, resolveConfig(config).diskLimits.eviction)
+  const maxDiskPercent = Math.max(options.maxDisk ?? 0, config.diskLimits.eviction)
   const stage = (signal: AbortSignal) =>
     withWriter(config.store, (writer) => {
       const { disk } = importsClient(config.ops.socket)

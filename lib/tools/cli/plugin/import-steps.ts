@@ -2,7 +2,6 @@
 
 import { spareBytes } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
-import { resolveConfig } from '../../../base/core/resolved-config.ts'
 import { importsClient } from '../../../images/import/cluster/client.ts'
 import { formatMessage, StepInput } from '../../../images/import/cluster/messages.ts'
 import type { SurveyedNode } from '../../../images/import/desired/placement.ts'
@@ -34,7 +33,7 @@ async function prepare({ args, options, config, context }: StepCall): Promise<vo
   }
   const node = importsClient(config.ops.socket)
   const spare = ({ disk }: Pick<SurveyedNode, 'disk'>) =>
-    spareBytes(disk, options.maxDisk ?? resolveConfig(config).diskLimits.admit)
+    spareBytes(disk, options.maxDisk ?? config.diskLimits.admit)
   if (args.length === 0 || spare({ disk: await node.disk() }) >= ampleBytes + (options.size ?? 0)) return
   const [best] = (await node.survey([])).sort(
     (a, b) => spare(b) - spare(a) || (b.disk?.freeBytes ?? 0) - (a.disk?.freeBytes ?? 0),

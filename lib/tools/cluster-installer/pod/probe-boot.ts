@@ -9,7 +9,6 @@ import { bootFileNames, bootPath } from '../../../base/core/boot-entry.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { Endpoint } from '../../../base/core/peer.ts'
-import { resolveConfig } from '../../../base/core/resolved-config.ts'
 import type { BootKey } from '../../../cluster/trust/boot-keys.ts'
 
 export interface BootProbe {
@@ -35,7 +34,7 @@ const timeoutMs = 5000
 /** @throws StarlingError CONFIG_INVALID if `certsDir` is unreadable */
 export async function probeBootAddress(config: NodeConfig, probe: BootProbe): Promise<BootProbeResult> {
   const registries = await registriesBesideBootEntry([config.certsDir, dockerPaths.certsDir])
-  const { mode, listed } = resolveConfig(config).access
+  const { mode, listed } = config.access
   const facts = { registries, hasPrivateImages: mode !== 'list' || listed.length > 0 }
   const clients =
     config.boot && (await readFile(join(config.boot.dir, bootFileNames.clients), 'utf8').catch(() => ''))

@@ -15,8 +15,7 @@ const from = (repository: string, registry = 'r.test') => ({
   isPublicPull: false,
 })
 const usual: GivenAccess & BlobAccessRequest & BlobFacts = {
-  private: 'auto',
-  privateMode: 'credentials',
+  private: 'credentials',
   public: { imports: false, repositories: ['r.test/team/open'], duringOutage: false },
   hasNoUpstream: (registry) => registry === 'unguarded.test',
   ...from('team/app'),

@@ -11,7 +11,7 @@ import { type GivenAccess, resolvedAccess } from '../../../support/access-settin
 
 const name = { registry: 'r.test', repository: 'team/app' }
 const list = { private: ['r.test/team'] }
-const credentials = { private: 'auto', privateMode: 'credentials' } as const
+const credentials = { private: 'credentials' } as const
 const except = (settings: GivenAccess, exceptions: Partial<GivenAccess['public']>): GivenAccess => ({
   ...settings,
   public: { imports: false, repositories: [], duringOutage: false, ...exceptions },
@@ -83,7 +83,7 @@ for (const [mode, settings] of Object.entries({ list, credentials }))
     [{ ...down, importProof: 'confirmed' }, 'closed', mode === 'list' ? 'unverified' : 'import-not-shared'],
   ])
 
-table('with public.duringOutage: namespaces', except(credentials, { outageNamespaces: true }), [
+table('with public.duringOutage: namespaces', except(credentials, { duringOutage: 'namespaces' }), [
   [ownPods, 'open', 'namespaces'],
   [{ ...ownPods, wasServed: true }, 'open', 'public'],
   [{ ...ownPods, podRecords: [] }, 'closed', 'private'],
