@@ -55,7 +55,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   'automatic-detection': {
     'An image is private without evidence that it is public': [
-      'integration/private-auto',
+      'integration/private-detection',
       'mirror/access/open-images',
       'adapters/upstream/registry-client',
     ],
@@ -82,7 +82,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'mirror/access/declared-outages',
       'integration/kubernetes-outage-faults',
     ],
-    'Each image shows whether it needs its registry': ['integration/private-auto'],
+    'Each image shows whether it needs its registry': ['integration/private-detection'],
     'Private images are served only by choice, and only while the registry is down': [
       'mirror/access/public-settings',
       'adapters/upstream/classify',
@@ -93,7 +93,10 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     "Requests follow containerd's proxy rules": ['adapters/upstream/proxy-for'],
   },
   'detecting-misconfiguration': {
-    'Status and the metric report each reason': ['integration/private-auto', 'node/status/private-problems'],
+    'Status and the metric report each reason': [
+      'integration/private-detection',
+      'node/status/private-problems',
+    ],
     'Check reports exposed images and open endpoints': ['tools/check/private-check'],
   },
   'excluding-images': {

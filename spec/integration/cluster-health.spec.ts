@@ -27,7 +27,6 @@ describe('cluster health with containerd', { skip: skipLab }, () => {
       cri: true,
       registryKind: 'token',
       mirrors: [registry],
-      configure: (config) => ({ ...config, private: 'auto' }),
     })
   })
   after(() => lab?.[Symbol.asyncDispose]())

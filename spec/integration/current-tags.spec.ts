@@ -186,7 +186,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     await gets(lab.node(2), target, original)
   })
 
-  for (const setting of ['credentials', 'auto', [`${registry}/closed`], []] as const) {
+  for (const setting of ['credentials', [`${registry}/closed`], []] as const) {
     const label = typeof setting === 'string' ? setting : `list${setting.length}`
     it(`with private: ${JSON.stringify(setting)}, the registry resolves a private tag, and peers a public one that it does not`, {
       skip: setting !== 'credentials' && beyondGate,

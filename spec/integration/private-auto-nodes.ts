@@ -22,10 +22,12 @@ export const outlook = async ({ starling }: LabNode, name: string) =>
 
 export const evidenceFile = ({ starling }: LabNode) => join(starling.dir, 'data', 'public-images')
 
-/** Whether the node has stored a verified verdict with this value for tag `1`. */
+/** Whether the node has stored a verified verdict with this value for a manifest of the repository. */
 export async function hasVerdict(node: LabNode, name: string, isPublic: boolean): Promise<boolean> {
-  const { tags } = JSON.parse(await readFile(evidenceFile(node), 'utf8')) as { tags: unknown[][] }
-  return tags.some((entry) => entry[0] === `${name} 1` && entry[1] === isPublic && entry[3] === true)
+  const { manifests } = JSON.parse(await readFile(evidenceFile(node), 'utf8')) as { manifests: unknown[][] }
+  return manifests.some(
+    (entry) => String(entry[0]).startsWith(`${name} `) && entry[1] === isPublic && entry[3] === true,
+  )
 }
 
 /** Runs a command with the node's configuration. Its proxy is a closed port, so it reaches no registry. */
@@ -53,6 +55,6 @@ export async function importWithStarling({ starling }: LabNode, name: string): P
 export async function setPublic({ nodes }: Lab, exceptions: object): Promise<void> {
   for (const { starling } of nodes) {
     await setPrivate(starling, [registry])
-    await setPrivate(starling, 'auto', { public: exceptions })
+    await setPrivate(starling, 'credentials', { public: exceptions })
   }
 }

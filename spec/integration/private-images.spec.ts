@@ -14,7 +14,6 @@ import {
   ingestedBytes,
   type Lab,
   type LabNode,
-  madeUp,
   registry,
   skipLab,
   startLab,
@@ -25,7 +24,6 @@ import {
   type PasswordRegistry,
   pull,
   type Recorder,
-  setPrivate,
   startHtpasswdRegistry,
   startRecorder,
   startTokenRegistry,
@@ -185,21 +183,5 @@ describe('private images', { skip: skipLab }, () => {
     const explained = JSON.parse(await said('explain', `${registry}/team/large:1`, '--output', 'json'))
     assert.equal(explained.outcome, 'credentials-required', explained.verdict)
     assert.match(await said('status'), /^private: +upstream\.test:5000: the registry authorizes each pull$/m)
-  })
-
-  it('of an air-gapped registry are available to any pod with private: auto, and status reports it', async () => {
-    for (const recorder of recorders.splice(0)) await recorder[Symbol.asyncDispose]()
-    for (const { starling } of lab.nodes) {
-      await setPrivate(starling, 'auto')
-      await runOrFail(process.execPath, [starlingBin, 'configure', '--config', starling.configFile])
-    }
-    for (const { starling } of lab.nodes) lab.proxy.admit(starling.name)
-    const image = await buildImage({ seed: 'air gap', layers: [{ sizeBytes: 30_000 }] })
-    const name = `${madeUp}/team/app:1`
-    await lab.import(0, name, image)
-    await waitHolders(lab.node(1).starling, name, [lab.node(0).starling.name])
-    await pull(lab.node(1), name)
-    const { stdout } = await lab.node(1).starling.cli('status')
-    assert.match(stdout, /made-up\.test counts as air-gapped: any pod can pull its imported images/)
   })
 })

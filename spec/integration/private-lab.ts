@@ -186,7 +186,7 @@ export function pullWithRetry(node: LabNode, name: string): Promise<void> {
 /** Changes `private` and any other keys on a running node, and waits for the reload. */
 export async function setPrivate(
   node: ClusterNode,
-  setting: 'auto' | 'credentials' | string[],
+  setting: 'credentials' | string[],
   others = {},
 ): Promise<void> {
   const config = parse(await readFile(node.configFile, 'utf8')) as object

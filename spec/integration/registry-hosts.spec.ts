@@ -155,7 +155,7 @@ const onlyTeam: Script = (_, { response }) => {
   return isOther
 }
 
-describe('a node with private: auto', { skip: skipLab }, () => {
+describe('a node that checks whether images are public', { skip: skipLab }, () => {
   let lab: Lab
   const starlingProxyUser = 'starling'
   const hostsFile = (index: number) => join(lab.node(index).starling.dir, 'certs.d', registry, 'hosts.toml')
@@ -167,7 +167,6 @@ describe('a node with private: auto', { skip: skipLab }, () => {
       settings: { resolveTags: true },
       configure: (config, { address }) => ({
         ...config,
-        private: 'auto',
         registry: { ...(config.registry as object), plainListen: `${address}:5004` },
         transfer: { lazyPulls: true, lazyMaxDiskPercent: 0 },
       }),
@@ -181,7 +180,9 @@ describe('a node with private: auto', { skip: skipLab }, () => {
     await writeFile(hostsFile(0), `${original}\n[host."${endpoint.url}"]\n`)
     await lab.node(0).containerd.pull(`${registry}/team/app:1`)
     const evidence = join(lab.node(0).starling.dir, 'data', 'public-images')
-    await eventually(async () => (await readFile(evidence, 'utf8')).includes(`"${registry}/team/app 1",true`))
+    await eventually(async () =>
+      (await readFile(evidence, 'utf8')).includes(`"${registry}/team/app ${image.root.digest}",true`),
+    )
     assert.deepEqual(lab.proxy.asked, [])
     await writeFile(hostsFile(0), original)
   })

@@ -172,7 +172,9 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
   })
 
   it('with public.duringOutage, further secrets cost no requests of Starling either', async () => {
-    await onEachNode(({ starling }) => setPrivate(starling, 'auto', { public: { duringOutage: true } }))
+    await onEachNode(({ starling }) =>
+      setPrivate(starling, 'credentials', { public: { duringOutage: true } }),
+    )
     await onEachNode(async (node) => {
       const repository = `team/${count++}`
       front.rules.set(repository, { ...bearer, admits: 'valid', latencyMs: 300 })

@@ -1,16 +1,15 @@
 // Registry setups whose tests wait for long timeouts or need a cluster of their own.
 
 import assert from 'node:assert/strict'
-import { appendFile, writeFile } from 'node:fs/promises'
+import { appendFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
 import { type LabNode, registry, skipLab, startLab } from '../integration/containerd-lab.ts'
-import { imageOf, outlook, reports, run } from '../integration/private-auto-nodes.ts'
+import { imageOf, outlook, reports } from '../integration/private-auto-nodes.ts'
 import { pull, startTokenRegistry } from '../integration/private-lab.ts'
 import { builtBin } from '../support/built.ts'
 import { eventually } from '../support/eventually.ts'
-import { startScriptedRegistry } from '../support/scripted-registry.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 
 const image = await imageOf('setups')
@@ -24,32 +23,6 @@ const start = async (settings: object, options: Parameters<typeof startLab>[0] =
   })
 const shows = (node: LabNode, name: string, reason: string) =>
   eventually(async () => (await outlook(node, name)) === reason, { timeoutMs: 60_000, intervalMs: 500 })
-
-test("a registry's HTTP endpoint hides an image although its HTTPS fallback is dead", {
-  skip: skipLab,
-}, async () => {
-  let isHidden = false
-  const notFound = { 'docker-distribution-api-version': 'registry/2.0' }
-  await using origin = await startScriptedRegistry(
-    'origin',
-    image,
-    [],
-    (_, { response }) => isHidden && Boolean(response.writeHead(404, notFound).end()),
-  )
-  // The origin is its own HTTP proxy, so that it has the registry's name.
-  await using lab = await start({ private: 'auto' }, { envOf: () => ({ HTTP_PROXY: origin.url }) })
-  for (const { starling } of lab.nodes) {
-    lab.proxy.redirect(starling.name, new URL(origin.url).host)
-    const mirrors = { [registry]: { endpoint: [`http://${registry}`] } }
-    await writeFile(starling.registriesFile, JSON.stringify({ mirrors }))
-    await run(starling, 'configure')
-  }
-  const name = `${registry}/team/app:1`
-  await pull(lab.node(0), name)
-  await shows(lab.node(1), name, 'public')
-  isHidden = true
-  await assert.rejects(pull(lab.node(1), name))
-})
 
 test('an image behind a cache that needs 12 s for a tag survives an outage', { skip: skipLab }, async () => {
   await using lab = await start({ private: 'credentials' })
@@ -67,7 +40,7 @@ test('an image behind a cache that needs 12 s for a tag survives an outage', { s
 })
 
 test('a dead cache before a distant registry is no outage', { skip: skipLab }, async () => {
-  await using lab = await start({ private: 'auto', public: { duringOutage: true } })
+  await using lab = await start({ public: { duringOutage: true } })
   let delayMs = 0
   await using distant = await startTokenRegistry(lab, { intercept: () => delay(delayMs, undefined) })
   for (const { starling } of lab.nodes) {

@@ -3,8 +3,8 @@ import { FieldWriter, readVersioned } from '../../base/core/wire.ts'
 import type { AccessVerdict } from './verdict.ts'
 
 /**
- * `outage`: the sender gets no verdict from the registry. `recheck`: the same, but the recipient queries the registry first.
- * `read` only requests evidence. Any other number counts as `read`.
+ * With `recheck`, the sender gets no verdict from the registry, and the recipient queries the registry first. Any other purpose only
+ * requests evidence.
  */
 const purposes = ['outage', 'recheck', 'read'] as const
 

@@ -46,8 +46,6 @@ export class OpenImages {
   readonly #probes: AccessProbes
   /** Only registries without usable hosts. */
   readonly #hosts = createLru<string, 'none' | 'unknown'>(maxEntries)
-  /** Registries whose imports were served because they had never responded. */
-  readonly #airGapped = createLru<string, true>(maxEntries)
   /** Names whose last pull was left to a registry that gave Starling no verdict. */
   readonly #leftToRegistry = createLru<string, true>(maxEntries)
 
@@ -70,9 +68,7 @@ export class OpenImages {
 
   /** Registries that count as air-gapped, sorted. */
   absent(): readonly string[] {
-    const unreached = [...this.#airGapped.keys()].filter((name) => !this.#options.evidence.wasReached(name))
-    const alone = [...this.#hosts].flatMap(([name, hosts]) => (hosts === 'none' ? [name] : []))
-    return [...new Set([...unreached, ...alone])].sort()
+    return [...this.#hosts].flatMap(([name, hosts]) => (hosts === 'none' ? [name] : [])).sort()
   }
 
   /**
@@ -212,7 +208,7 @@ export class OpenImages {
     const [first] = queried
     const needsOutage = first !== undefined && !this.accessOfName(name, 'obstructed').isOpen
     const outage = needsOutage ? this.witnesses.confirm(first, endMs - performance.now()) : undefined
-    const peerQuery = this.#learn(queried, 'cluster', 'outage')
+    const peerQuery = this.#learn(queried, 'cluster')
     const peerEvidence = upTo(peerEvidenceWaitMs, peerQuery)
     const { result, cause, problem } = await probing
     if (result !== 'unknown') return this.accessOfName(name)
@@ -223,7 +219,6 @@ export class OpenImages {
     const access = this.accessOfName(name, state)
     if (first !== undefined && (access.reason === 'unverified' || checked === 'up-for-peer'))
       this.unverified.add(first, problem)
-    if (access.reason === 'air-gapped') this.#noteAirGap(name.registry)
     return { hasProbeFailed: true, ...access }
   }
 
@@ -257,13 +252,6 @@ export class OpenImages {
     // A verdict must not be passed on after its endpoint was removed.
     if (digest !== undefined && this.#options.evidence.verdict(byDigest(query, digest))?.isPublic)
       await this.#options.endpoints.refresh(registry)
-    // The peer has failed to reach the registry, and is about to request the layers.
-    if (
-      purpose !== 'read' &&
-      digest !== undefined &&
-      this.accessOf({ ...query, digest }).reason === 'air-gapped'
-    )
-      this.#noteAirGap(registry)
     if (purpose !== 'recheck' || heldDigests(this.#options.catalog, query).length === 0)
       return this.peers.report(query)
     const state = this.unverified.isUpForContainerd(registry)
@@ -281,18 +269,9 @@ export class OpenImages {
     this.#hosts.set(registry, hosts === undefined ? 'unknown' : hosts.length === 0 ? 'none' : undefined)
   }
 
-  #learn(images: readonly HeldImage[], audience: Audience, purpose?: EvidenceQuery['purpose']) {
+  #learn(images: readonly HeldImage[], audience: Audience) {
     const some = images.slice(0, maxQueriedBuilds)
-    return Promise.all(some.map((image) => this.peers.learn(image, audience, purpose)))
-  }
-
-  #noteAirGap(registry: string): void {
-    if (this.#airGapped.has(registry)) return
-    this.#airGapped.set(registry, true)
-    this.#options.log.warn(
-      { registry },
-      'a registry has never responded: any pod can pull its imported images',
-    )
+    return Promise.all(some.map((image) => this.peers.learn(image, audience)))
   }
 
   /** Under `credentials`, a layer must not resolve as an image: it could be a manifest that the registry has never validated. */

@@ -100,7 +100,7 @@ export function helmKeysTests(getCluster: () => KubeCluster): void {
           intervalMs: 500,
           what: 'the Job creates the Secret',
         })
-        await install(chart, '--set', 'private=auto')
+        await install(chart, '--set', 'private=registry.test')
         assert.deepEqual(await keys(), first)
         await rotate()
         const rotated = await keys()

@@ -191,7 +191,7 @@ function privateLines(rule: StatusView['private']): string[] {
   const { images, open } = rule
   const what = images === 'auto' ? 'images that needed credentials' : listSome(images)
   const airGapped =
-    open.length === 0 ? [] : [`${listSome(open)} counts as air-gapped: any pod can pull its imported images`]
+    open.length === 0 ? [] : [`${listSome(open)} counts as air-gapped: any pod can pull its images`]
   return [`${what}: the registry authorizes each pull`, ...airGapped]
 }
 

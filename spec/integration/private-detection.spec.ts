@@ -5,7 +5,6 @@ import { after, before, describe, it } from 'node:test'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
-import { release040, releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, madeUp, registry, skipLab, startLab, wrongBlobs } from './containerd-lab.ts'
@@ -26,16 +25,17 @@ import {
   pull,
   setPrivate,
   startFailingRegistry,
-  startHtpasswdRegistry,
   startLoginProxy,
   startTokenRegistry,
 } from './private-lab.ts'
 
 const releases = skipLab === false ? (await containerdReleases()).filter(({ skip }) => skip === false) : []
 const starlingProxyUser = 'starling'
+/** As on a node with a kubelet, only the registry admits a client to a private image. */
+const strict = { duringOutage: false }
 const denied = /authoriz|denied|401|403|forbidden|not found/i
 
-describe('private: auto with real containerd', { skip: skipLab }, () => {
+describe('the detection of private images with real containerd', { skip: skipLab }, () => {
   const cleanup = new AsyncDisposableStack()
   let lab: Lab
   let upstream: PasswordRegistry
@@ -78,7 +78,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
         mirrors: ['*'],
         starlingProxyUser,
         releaseOf: (index) => releases.at(index - 1),
-        configure: (config) => ({ ...config, private: 'auto' }),
+        settings: { resolveTags: true, public: strict },
       }),
     )
     upstream = cleanup.use(await startTokenRegistry(lab))
@@ -135,7 +135,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     await importer.starling.start()
   })
 
-  it('serves a public image during an outage, and refuses it once the registry does', async () => {
+  it('serves a public image during an outage or a rate limit', async () => {
     const [holder, second, third] = [lab.node(0), lab.node(1), lab.node(2)]
     const name = `${registry}/open/app:1`
     route(upstream.host)
@@ -150,11 +150,6 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
       route(cleanup.use(await startFailingRegistry(lab, status)).host)
       await pull(node, name)
     }
-    route(cleanup.use(await startHtpasswdRegistry(lab)).host)
-    await restart(holder)
-    await assert.rejects(pull(holder, name), denied)
-    for (const user of users()) lab.proxy.refuse(user)
-    await assert.rejects(pull(second, name), denied, 'the refusal replaces the verdict on peers')
   })
 
   it('keeps a public image available in an outage if it was pulled before the setting', async () => {
@@ -191,15 +186,16 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     await sees(other, `${repository}:1`, holder)
     await assert.rejects(pull(other, `${repository}@${image.root.digest}`))
     await assert.rejects(pull(other, `${repository}:1`))
-    await eventually(() => hasVerdict(other, repository, false))
     for (const user of users()) lab.proxy.refuse(user)
     await assert.rejects(pull(lab.node(1), `${repository}@${image.root.digest}`), denied)
   })
 
-  it('names public.imports for an import that its registry refuses', async () => {
+  it('names public.imports for an import that its registry refuses', async (test) => {
     const [importer, other] = [lab.node(0), lab.node(1)]
     const name = `${registry}/team/unshared:1`
     route(upstream.host)
+    await setPublic(lab, { ...strict, imports: false })
+    test.after(() => setPublic(lab, strict))
     assert.match(await importWithStarling(importer, name), /public\.imports/)
     await sees(other, name, importer)
     await assert.rejects(pull(other, name), denied)
@@ -208,33 +204,8 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     assert.match(JSON.parse(stdout).verdict, /public\.imports/)
   })
 
-  it('shares evidence with version 0.4.0 in both directions, and migrates it', {
-    skip: beyondGate || skipWithoutReleased(release040),
-  }, async () => {
-    const [old, current] = [lab.node(0), lab.node(1)]
-    const { bin } = old.starling
-    old.starling.bin = await releasedBin(release040)
-    await restart(old)
-    const [fromOld, migrated, closed] = [
-      await hold(old, 'open/old:1'),
-      await hold(old, 'open/migrated:1'),
-      await hold(old, 'team/old:1'),
-    ]
-    const fromCurrent = await hold(current, 'open/current:1')
-    await failWith(503)
-    await pull(current, fromOld)
-    await pull(old, fromCurrent)
-    await assert.rejects(pull(current, closed))
-    old.starling.bin = bin
-    await restart(old)
-    await sees(current, migrated, old)
-    await pull(current, migrated)
-    await assert.rejects(pull(current, closed))
-  })
-
   describe('with public.imports', { skip: beyondGate }, () => {
-    before(() => setPublic(lab, { imports: true }))
-    after(() => setPublic(lab, {}))
+    after(() => setPublic(lab, strict))
 
     it('leaves latest to the registry', async () => {
       const [holder, other] = [lab.node(0), lab.node(1)]
@@ -300,7 +271,6 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
     it('serves private images as public.repositories and public.duringOutage specify', async () => {
       const [holder, second, third] = [lab.node(0), lab.node(1), lab.node(2)]
       await setPublic(lab, {
-        imports: true,
         repositories: [`${registry}/team/declared`],
         duringOutage: true,
       })
@@ -335,7 +305,7 @@ describe('private: auto with real containerd', { skip: skipLab }, () => {
       await eventually(() => reports(node, 'PRIVATE_SETTING_DIFFERS', 'on node-3 '))
     assert.deepEqual(await Promise.all(lab.nodes.map((node) => gauge(node, 'node-differs'))), [0, 0, 1])
     assert.match((await run(lab.node(0).starling, 'check')).stdout, /on node-3 .*\(PRIVATE_SETTING_DIFFERS\)/)
-    await setPrivate(lab.node(2).starling, 'auto')
+    await setPrivate(lab.node(2).starling, 'credentials', { public: strict })
     await eventually(async () => (await gauge(lab.node(0), 'peer-differs')) === 0)
   })
 
