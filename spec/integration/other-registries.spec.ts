@@ -1,31 +1,24 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { Digest } from '../../lib/base/core/digest.ts'
-import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { type Cluster, createCluster } from '../support/cluster.ts'
-import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { beyondGate, isGate } from '../support/scope.ts'
 import { waitHolders } from './containerd-lab.ts'
 
 /** Only `guarded` has a private repository. */
 const [open, guarded] = ['open.test', 'guarded.test']
-const waits = { timeoutMs: 20_000, intervalMs: 100 }
+const _waits = { timeoutMs: 20_000, intervalMs: 100 }
 
-describe('content under the name of another registry', { skip: skipWithoutReleased() }, () => {
+describe('content under the name of another registry', () => {
   let cluster: Cluster
   let holder: ClusterNode
   let client: ClusterNode
-  /** Outside the gate, it runs the first release, which has no private images and offers excluded ones by digest. */
-  let released: ClusterNode
 
   before(async () => {
     cluster = await createCluster({
       nodes: 3,
-      started: 2,
       mirrors: [open, guarded],
       configure: (config, { index }) => ({
         ...config,
@@ -33,9 +26,7 @@ describe('content under the name of another registry', { skip: skipWithoutReleas
         ...(index < 2 && { private: [`${guarded}/team/app`] }),
       }),
     })
-    ;[holder, client, released] = cluster.nodes as [ClusterNode, ClusterNode, ClusterNode]
-    if (!isGate) released.bin = await releasedBin()
-    await released.start()
+    ;[holder, client] = cluster.nodes as [ClusterNode, ClusterNode]
     await cluster.waitWhole()
   })
   after(() => cluster?.dispose())
@@ -96,30 +87,5 @@ describe('content under the name of another registry', { skip: skipWithoutReleas
       const image = await put(holder, `${from}/team/excluded:1`)
       for (const node of cluster.nodes) assert.deepEqual(await statuses(node, `${to}/other`, image), [404])
     }
-  })
-
-  it('private and excluded content of a released node is refused under the other registry', {
-    skip: beyondGate,
-  }, async () => {
-    const secret = await put(released, `${guarded}/team/app:2`)
-    assert.deepEqual(await statuses(client, `${open}/team/app`, secret), [404])
-    const excluded = await put(released, `${open}/team/excluded:2`)
-    assert.deepEqual(await statuses(client, `${guarded}/other`, excluded), [404])
-  })
-
-  it('latest is listed cluster-wide only once no node runs an older version', {
-    skip: beyondGate,
-  }, async () => {
-    const tagsOn = async (node: ClusterNode) =>
-      (await node.ops<ImageView[]>('images')).flatMap(({ repository, tag }) =>
-        repository === 'rolling' ? [tag] : [],
-      )
-    await put(holder, `${open}/rolling:latest`)
-    assert.deepEqual(await Promise.all(cluster.nodes.map(tagsOn)), [['latest'], [], []])
-    await released.kill()
-    released.bin = holder.bin
-    await released.start()
-    for (const node of cluster.nodes)
-      await eventually(async () => (await tagsOn(node)).join() === 'latest', waits)
   })
 })

@@ -34,6 +34,7 @@ export function fakeMember(
       zone: options.zone ?? '',
       role: 'agent',
       version: '0.0.0',
+      startedMs: 0,
       registriesCount: 1,
       registriesHash: new Uint8Array(32),
       certificateKeyHash: new Uint8Array(32).fill(7),

@@ -60,13 +60,13 @@ export interface MemberRecord {
   readonly registriesHash: Uint8Array
   /** SHA-256 of the SubjectPublicKeyInfo of its serving certificate; 32 bytes. */
   readonly certificateKeyHash: Uint8Array
-  /** The process start time in Unix milliseconds. Absent before 0.1.0. */
-  readonly startedMs?: number
-  /** Identifies its `private` setting in 16 hex digits; absent in records of version 0.1. */
+  /** The process start time in Unix milliseconds. */
+  readonly startedMs: number
+  /** Identifies its `private` setting in 16 hex digits. A record that would be too large omits this and the following fields. */
   readonly privateHash?: string
-  /** A bit set of `memberFeatures`; absent before 0.3.0. */
+  /** A bit set of `memberFeatures`. */
   readonly features?: number
-  /** The earliest known time at which the machine was running, in Unix milliseconds. Absent up to 0.8.0. */
+  /** The earliest known time at which the machine was running, in Unix milliseconds. */
   readonly createdMs?: number
 }
 
@@ -89,7 +89,7 @@ export const memberFeatures = {
 } as const
 
 /**
- * Whether to send this member paired datagrams. One that is not known to be alive may have returned with an older version,
+ * Whether to send this member paired datagrams. One that is not known to be alive may have returned in FIPS mode,
  * or another node may have its address.
  */
 export function readsPairedDatagrams(member: Member | undefined): boolean {

@@ -6,28 +6,16 @@ import { differingBuckets } from './replica/set-hash.ts'
 import { encodeAnswer } from './replica/sync-answer.ts'
 import { decodeRequest } from './replica/sync-request.ts'
 
-/** Callbacks for information that a peer's request reveals. */
-export interface ServerEvents {
-  readonly onPeerDiffers: (mirrored: MirroredRegistry, peer: PeerId) => void
-  readonly registriesLearned: (registries: readonly string[], from: PeerId) => void
-}
-
 /** Generates the response to a peer's request. A malformed request throws, which resets its stream. */
 export function* answerRequest(
   context: CatalogContext,
-  events: ServerEvents,
+  onPeerDiffers: (mirrored: MirroredRegistry, peer: PeerId) => void,
   from: PeerId,
   frame: Uint8Array,
 ): Generator<Uint8Array> {
   const request = decodeRequest(frame)
   if (request === undefined || context.stopped) return
   context.options.metrics.count('starling_catalog_requests_total', { kind: request.kind })
-  if (request.kind === 'registries') {
-    // Only the first release sends this request. Later ones learn registries through membership, so 1.0 may drop it.
-    events.registriesLearned(request.registries, from)
-    yield encodeAnswer({ kind: 'registries', registries: [...context.registries.keys()] })
-    return
-  }
   const mirrored = context.registries.get(request.registry)
   if (mirrored === undefined) {
     yield encodeAnswer({ kind: 'comparison', mirrored: false, origins: [] })
@@ -38,7 +26,7 @@ export function* answerRequest(
     }
   } else {
     const differs = differingBuckets(hashOrigins(mirrored.state), request.origins).length > 0
-    if (differs && !request.answering) events.onPeerDiffers(mirrored, from)
+    if (differs && !request.answering) onPeerDiffers(mirrored, from)
     yield* comparisonFrames(mirrored.state, request.origins)
   }
 }

@@ -186,10 +186,8 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     context.changed(mirrored)
   }
 
-  const events = {
-    onPeerDiffers: (mirrored: MirroredRegistry, peer: PeerId) => syncSchedule.onPeerDiffers(mirrored, peer),
-    registriesLearned: learn,
-  }
+  const onPeerDiffers = (mirrored: MirroredRegistry, peer: PeerId) =>
+    syncSchedule.onPeerDiffers(mirrored, peer)
 
   setMirrors(options.mirrors)
 
@@ -199,7 +197,9 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
       options.bus.onMessage((registry, from, message) =>
         context.stopped ? 'ignore' : receiver.receive(registry, from, message),
       )
-      options.rpc.handle(rpcProtocols.catalog, (from, frame) => answerRequest(context, events, from, frame))
+      options.rpc.handle(rpcProtocols.catalog, (from, frame) =>
+        answerRequest(context, onPeerDiffers, from, frame),
+      )
       await publisher.start()
       await memory?.start()
       started = true

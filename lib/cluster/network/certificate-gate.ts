@@ -93,14 +93,14 @@ async function checkPeerId(
   peerId: PeerId,
   certificates: ChannelCertificates,
 ): Promise<void> {
-  let named: PeerId | undefined
+  let named: PeerId
   try {
     named = await certificates.peerIdOf(certificate)
   } catch (error) {
     const message = `the TLS certificate of ${peerId} is not a valid libp2p certificate: ${describeError(error)}`
     throw new GateError('certificate', 'peer-id', message, error)
   }
-  if (named === undefined || named === peerId) return
+  if (named === peerId) return
   throw new GateError(
     'certificate',
     'peer-id',

@@ -14,7 +14,6 @@ import { toLibp2pKey } from './identity-key.ts'
 
 /** The extension that holds a PeerId (libp2p specifications, tls.md). */
 const extensionId = '1.3.6.1.4.1.53594.1.1'
-const extensionIdDer = Buffer.from('060a2b0601040183a25a0101', 'hex')
 const [octetString, sequence] = [0x04, 0x30]
 const maxKnownCertificates = 1_024
 
@@ -55,12 +54,10 @@ export class ChannelCertificates {
   readonly #known = new LRUCache<string, PeerId>({ max: maxKnownCertificates })
 
   /**
-   * Returns the PeerId in a certificate, or undefined if it has none. Nodes of the first release present their serving
-   * certificate, which lacks the libp2p extension.
-   * @throws Error from `@libp2p/tls` if the certificate is invalid
+   * Returns the PeerId in a certificate.
+   * @throws Error from `@libp2p/tls` if the certificate is invalid, or lacks the libp2p extension
    */
-  async peerIdOf(certificate: X509Certificate): Promise<PeerId | undefined> {
-    if (!certificate.raw.includes(extensionIdDer)) return undefined
+  async peerIdOf(certificate: X509Certificate): Promise<PeerId> {
     const known = this.#known.get(certificate.fingerprint256)
     if (known !== undefined) return known
     const peerId = (await verifyPeerCertificate(certificate.raw)).toString() as PeerId

@@ -26,8 +26,7 @@ export function createCloneGuard({ log }: { readonly log: Logger }): CloneGuard 
   const problem = createValue<string | undefined>(undefined)
   return {
     startedMs,
-    // Versions before 0.1.0 omit `startedMs`, but their sequence number starts at that time.
-    isEarlier: (record) => (record.startedMs ?? record.sequence) < startedMs,
+    isEarlier: (record) => record.startedMs < startedMs,
     yieldTo({ name, p2p }) {
       if (problem.current() !== undefined) return
       const where = p2p.map(formatEndpoint)[0]

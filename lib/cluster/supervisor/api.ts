@@ -59,8 +59,8 @@ export interface WatchQuery {
 export interface WatchChange {
   readonly revision: string
   readonly view: ClusterView
-  /** Node names that are still revoked. Absent from first-release servers, which never readmit a name. */
-  readonly revoked?: readonly string[]
+  /** Node names that are still revoked. */
+  readonly revoked: readonly string[]
   /** A sample of p2p endpoints (`address:port`) for bootstrapping. */
   readonly peers: readonly string[]
 }
@@ -109,7 +109,7 @@ export interface SupervisorApi {
   renew(request: RenewRequest, caller: SupervisorCaller): Promise<JoinAnswer>
   /** Long-polls for a change for up to 25 seconds. Returns immediately when `signal` aborts. */
   watch(query: WatchQuery, caller: SupervisorCaller, signal: AbortSignal): Promise<WatchAnswer>
-  /** @param identity the PeerId proved on this connection (identity-proof.ts); undefined for older releases */
+  /** @param identity the PeerId proved on this connection (identity-proof.ts), if any */
   joinServer(request: ServerJoinRequest, address: string, identity: PeerId | undefined): Promise<SealedAnswer>
   state(
     tag: string | undefined,

@@ -10,10 +10,9 @@ import { createValue, type Value } from '../../base/core/value.ts'
 import { TaskQueue } from '../../base/system/task-queue.ts'
 import { isSameCredentials } from '../trust/files.ts'
 import { isRevocation } from '../trust/join-refusal.ts'
-import { isClosed } from '../trust/revocation-list.ts'
 import { comparableHost, hostsOf } from './address-checks.ts'
 import type { WatchChange } from './api.ts'
-import { type ClusterCache, ownPassword, readClusterCache, writeClusterCache } from './cluster-cache.ts'
+import { ownPassword, readClusterCache, writeClusterCache } from './cluster-cache.ts'
 import { ownAddresses, proveKeys } from './key-request.ts'
 import { isLockedOut, isSignedByActiveCas, mustRenewNow, renewalDueMs } from './renewal.ts'
 import { createRemoteConnection, type ServerConnection } from './server-connection.ts'
@@ -313,7 +312,7 @@ export async function openClusterAgent(options: ClusterAgentOptions): Promise<Cl
       embeddedRegistry: cache.embeddedRegistry,
       revision: cache.revision,
       rotation: cache.rotation ?? null,
-      revoked: cache.revoked ?? revokedOf(cache.revocations),
+      revoked: cache.revoked,
     }),
     problems: () => (problem === undefined ? [] : [problem]),
     isRevokedByServer: () => isRevokedByServer,
@@ -328,15 +327,6 @@ export async function openClusterAgent(options: ClusterAgentOptions): Promise<Cl
       await updates.settled()
     },
   }
-}
-
-/**
- * Derives the revoked names for older servers that do not report them. The first release neither marks names as closed
- * nor readmits them, so all its entries count.
- */
-function revokedOf(revocations: ClusterCache['revocations']): string[] {
-  const closed = revocations.filter(isClosed)
-  return [...new Set((closed.length > 0 ? closed : revocations).map(({ name }) => name))].sort()
 }
 
 function joinOf({ join }: NodeConfig): NonNullable<NodeConfig['join']> {

@@ -11,8 +11,8 @@ export interface ClusterCache {
   readonly embeddedRegistry: boolean
   readonly servers: ClusterView['servers']
   readonly revocations: ClusterView['revocations']
-  /** Node names that are still revoked, if the server reported them. */
-  readonly revoked?: readonly string[] | undefined
+  /** Node names that are still revoked. */
+  readonly revoked: readonly string[]
   readonly rotation?: ClusterView['rotation'] | undefined
   /** `address:port` of known members, used as bootstrap peers. */
   readonly peers: readonly string[]
@@ -26,6 +26,7 @@ export const emptyCache: ClusterCache = {
   embeddedRegistry: false,
   servers: [],
   revocations: [],
+  revoked: [],
   peers: [],
 }
 
@@ -35,7 +36,7 @@ export async function readClusterCache(dataDir: string): Promise<ClusterCache> {
     const file = join(dataDir, cacheFile)
     const { text } = await readTrustText(file, { what: 'the cluster cache', secret: false })
     const cache = { ...emptyCache, ...(JSON.parse(text) as Partial<ClusterCache>) }
-    const lists = [cache.servers, cache.revocations, cache.peers, cache.revoked ?? []]
+    const lists = [cache.servers, cache.revocations, cache.peers, cache.revoked]
     return lists.every(Array.isArray) ? cache : emptyCache
   } catch {
     return emptyCache

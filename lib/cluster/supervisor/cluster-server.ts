@@ -201,9 +201,9 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
   }
 
   async function changeFor() {
-    const { revision, view, peers } = await service.watch({}, self, options.signal)
+    const { view, ...change } = await service.watch({}, self, options.signal)
     if (view === undefined)
       throw new StarlingError('INTERNAL', 'the first watch response has no cluster view')
-    return { revision, view, peers }
+    return { ...change, view }
   }
 }

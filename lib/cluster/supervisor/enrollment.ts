@@ -118,7 +118,13 @@ export class Enrollment {
       this.#guarded(address, async () => {
         const tokenId = await this.#checkToken(request.token, 'server')
         const password = await this.#checkName(name, request.password, 'server')
-        if (identity !== undefined) this.#refuseIdentity(name, identity)
+        if (identity === undefined)
+          throw new JoinRefusedError(
+            'identity',
+            `the server ${name} did not prove its identity`,
+            'upgrade Starling on that server',
+          )
+        this.#refuseIdentity(name, identity)
         if (name === store.name)
           throw new JoinRefusedError('name-taken', `the name ${name} is used by the server being joined`)
         if (urls.length === 0 || !urls.every(isServerUrl)) {
@@ -128,7 +134,6 @@ export class Enrollment {
           )
         }
         const state = await store.update((before) => {
-          if (identity === undefined) return withServer(before, name, { urls }, store.name)
           const node = {
             password,
             peerId: identity,

@@ -52,6 +52,11 @@ export function createReplicator(options: ReplicatorOptions): Replicator {
     const { client, serverCaPem } = certificates.current()
     const revocations = Object.values(store.current().revocations)
     const expected = identityOfServer(store.current(), name)
+    if (expected === undefined)
+      throw new StarlingError(
+        'SERVER_UNTRUSTED',
+        `the server ${name} has no registered identity; join it again`,
+      )
     const isSame = () =>
       certificates.current().client === client && identityOfServer(store.current(), name) === expected
     const trusted = { anchors: [serverCaPem], revocations, expected }

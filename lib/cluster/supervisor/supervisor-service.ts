@@ -131,8 +131,7 @@ export function createSupervisorService(options: SupervisorServiceOptions): Supe
     if (serverOf(store.current(), name) === undefined) {
       throw new JoinRefusedError('unknown-node', `${name} is not a server of this cluster`, hint)
     }
-    const expected = identityOfServer(store.current(), name)
-    if (expected === undefined || expected === identity) return
+    if (identity !== undefined && identity === identityOfServer(store.current(), name)) return
     throw new JoinRefusedError('identity', `the server ${name} is registered with a different identity`, hint)
   }
 

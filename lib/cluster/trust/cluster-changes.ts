@@ -98,13 +98,10 @@ export function serverOf(state: ClusterState, name: string): ServerEntry | undef
   return entry === undefined || entry.urls.length === 0 || isClosedName(state, name) ? undefined : entry
 }
 
-/**
- * Returns the identity that a server must prove. Returns undefined while any server runs an older release: that server
- * shares its state on a certificate alone, and the others must still be able to roll back.
- */
+/** Returns the identity that an active server must prove. A stored entry without one has that of the server's node. */
 export function identityOfServer(state: ClusterState, name: string): PeerId | undefined {
-  const servers = Object.keys(state.servers).flatMap((other) => serverOf(state, other) ?? [])
-  return servers.every(({ peerId }) => peerId !== undefined) ? serverOf(state, name)?.peerId : undefined
+  const server = serverOf(state, name)
+  return server && (server.peerId ?? nodeOf(state, name)?.peerId)
 }
 
 /**

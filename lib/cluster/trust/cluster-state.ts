@@ -48,7 +48,7 @@ export interface ServerEntry {
   /** The server's URLs, as `https://address:port`. Empty if the server has been removed. */
   readonly urls: readonly string[]
   readonly stamp: Stamp
-  /** Identity that the server proves to other servers. Absent for older releases, which send no proof. */
+  /** Identity that the server proves to other servers. Absent in entries written by older releases. */
   readonly peerId?: PeerId
   /** Additional host names of the server (`supervisor.names`). */
   readonly names?: readonly string[]

@@ -47,8 +47,6 @@ export class FlightTransport {
   /** The recent response time of the slower peers. */
   #responseMs = 0
   #inFlight = 0
-  /** Whether each peer's last datagram declared that it reads bundles. A downgraded peer revokes that with its first. */
-  readonly #readsBundles = createLru<PeerId, boolean>(4096)
   readonly #outbox = new Map<PeerId, Outgoing>()
   /** The peer whose stream request is being handled. Messages for it are returned on that stream. */
   #answering: { readonly to: PeerId; readonly bodies: Uint8Array[] } | undefined
@@ -60,9 +58,7 @@ export class FlightTransport {
       const tookMs = nowMs - (this.#unanswered.get(from)?.sinceMs ?? nowMs)
       this.#responseMs = Math.max(Math.min(tookMs, requestTimeoutMs), decay * this.#responseMs)
       this.#unanswered.delete(from)
-      const { readsBundles, others } = unbundle(body)
-      this.#readsBundles.set(from, readsBundles)
-      for (const one of [body, ...others]) this.#received(from, one)
+      for (const one of [body, ...unbundle(body)]) this.#received(from, one)
     })
     parts.rpc.handle(rpcProtocols.flights, (from, body) => this.#answer(from, body))
   }
@@ -101,8 +97,7 @@ export class FlightTransport {
     this.#flush(to)
     if (sizeBytes > maxDatagramBodySizeBytes) this.#parts.datagrams.send(endpoint, body, to)
     else this.#outbox.set(to, { endpoint, first: body, others: [], sizeBytes })
-    if (this.#readsBundles.get(to) === true) queueMicrotask(() => this.#flush(to))
-    else this.#flush(to)
+    queueMicrotask(() => this.#flush(to))
   }
 
   #flush(to: PeerId): void {

@@ -109,16 +109,13 @@ test('a stalled handshake counts as silent even if the peer times out first', as
   }
 })
 
-test('a first-release node that presents its serving certificate is accepted in both dial directions', async (t) => {
+test('a certificate without a PeerId is rejected in both dial directions', async (t) => {
   const showInTls = async ({ serving }: CredentialSet) =>
     createSecureContext({ cert: serving.certPem, key: serving.keyPem, ca: [], minVersion: 'TLSv1.3' })
   const host = await startHost(t, await makeTestCredentials('new', { authority }))
-  const old = await startRawPeer(t, authority, { showInTls })
-  const connection = await old.connect(host)
-  assert.equal(connection.remotePeer.toString(), host.peerId)
-  await connection.close()
-  await eventually(() => host.host.connections().length === 0)
-  assert.equal(await host.host.connect(old.endpoint, 5_000), old.peerId)
+  const peer = await startRawPeer(t, authority, { showInTls })
+  await assert.rejects(peer.connect(host), { peerReason: 'peer-id' })
+  await assert.rejects(host.host.connect(peer.endpoint, 5_000), { code: 'ATTESTATION_REFUSED' })
 })
 
 test('a PeerId mismatch between TLS certificate and attestation is rejected in both dial directions', async (t) => {

@@ -7,7 +7,7 @@ import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import type { NodeConfig } from '../../../lib/base/core/config.ts'
 import { createSystemRng } from '../../../lib/base/system/clock.ts'
 import { type ClusterAgent, openClusterAgent } from '../../../lib/cluster/supervisor/cluster-agent.ts'
-import { readClusterCache, writeClusterCache } from '../../../lib/cluster/supervisor/cluster-cache.ts'
+import { readClusterCache } from '../../../lib/cluster/supervisor/cluster-cache.ts'
 import { mustRenewNow, renewalDueMs } from '../../../lib/cluster/supervisor/renewal.ts'
 import { issueServingCertificate } from '../../../lib/cluster/trust/certificates.ts'
 import { loadCredentials } from '../../../lib/cluster/trust/files.ts'
@@ -192,7 +192,7 @@ describe('a node that has joined', () => {
     assert.equal((await readFile(join(config.dataDir, 'cluster.json'), 'utf8')).includes('PRIVATE'), false)
   })
 
-  it('learns the revoked names from current and first-release servers', async () => {
+  it('learns the revoked names, and keeps them across a restart', async () => {
     const admin = (action: keyof typeof server.part.admin, name: string) =>
       server.part.admin[action]?.({ name })
     for (const name of ['lost', 'replaced']) await joinTestNode(server, name)
@@ -204,14 +204,7 @@ describe('a node that has joined', () => {
     await eventually(() => agent.view().revoked.length === 1)
     assert.deepEqual(agent.view().revoked, ['lost'])
     await agent.stop()
-
-    // Rewrites the cache in the format of the first release, which has revocation dates but no `revoked`
-    // list.
-    const { revoked, ...memory } = await readClusterCache(config.dataDir)
-    assert.deepEqual(revoked, ['lost'])
-    const revocations = memory.revocations.map((entry) => ({ ...entry, revokedMs: 1_700_000_000_000 }))
-    await writeClusterCache(config.dataDir, { ...memory, revocations })
-    assert.deepEqual((await openAgent()).view().revoked, ['lost', 'replaced'])
+    assert.deepEqual((await openAgent()).view().revoked, ['lost'])
   })
 })
 

@@ -77,7 +77,15 @@ describe('several servers', () => {
       password: asked.password,
       urls: ['https://192.0.2.9:9345'],
     }
-    const stranger = await first.stranger()
+    const anonymous = await first.stranger()
+    await assert.rejects(anonymous.call('POST', '/v1/servers/join', { body }), refused('identity'))
+    anonymous.close()
+    const anchors = [(await first.state()).authority.serverCaPem]
+    const stranger = createSupervisorClient({
+      url: first.url,
+      anchors,
+      identity: readIdentity(makeIdentityPem()),
+    })
     const join1 = (change: object) =>
       stranger.call<SealedAnswer>('POST', '/v1/servers/join', { body: { ...body, ...change } })
     await assert.rejects(join1({ name: 'server-1' }), refused('name-taken'))
@@ -105,7 +113,6 @@ describe('several servers', () => {
       }
     }
     await eventually(async () => (await first.state()).servers['server-2']?.names !== undefined)
-    assert.ok(await ask({}), 'while server-9 is there, which joined as earlier versions do')
     await first.part.admin['node-forget']?.({ name: 'server-9' })
     assert.equal(await ask({ identity: second.identity }), authority.serverCa.keyPem)
     await assert.rejects(ask({}), refused('identity'))

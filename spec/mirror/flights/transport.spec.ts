@@ -43,53 +43,53 @@ function setUp() {
     metrics: recordingMetrics(),
     receive: (_from, { type }) => void received.push(type),
   })
-  return { transport, time, ways, received, sent, deliver: (body: Uint8Array) => deliver(peerId, body) }
+  /** Sends a question, and lets the transport flush it. */
+  const ask = async () => transport.send(peerId, question)
+  return { transport, ask, time, ways, received, sent, deliver: (body: Uint8Array) => deliver(peerId, body) }
 }
 
 test('falls back to a stream for a peer that datagrams do not reach', async () => {
-  const { transport, time, ways, received, deliver } = setUp()
-  for (; time.ms < 1000; time.ms += 250) transport.send(peerId, question)
+  const { ask, time, ways, received, deliver } = setUp()
+  for (; time.ms < 1000; time.ms += 250) await ask()
   await new Promise(setImmediate)
   assert.deepEqual(ways, ['datagram', 'datagram', 'stream', 'stream'])
   assert.deepEqual(received, ['status', 'status'])
   deliver(encodeFlightMessage(question))
-  transport.send(peerId, question)
+  await ask()
   assert.equal(ways.at(-1), 'datagram', 'one came from it: they get through again')
 })
 
-test('sends the requests of many concurrent layers as datagrams', () => {
-  const { transport, ways } = setUp()
-  for (let layer = 0; layer < 14; layer++) transport.send(peerId, question)
+test('sends the requests of many concurrent layers as datagrams', async () => {
+  const { ask, ways } = setUp()
+  for (let layer = 0; layer < 14; layer++) await ask()
   assert.deepEqual(new Set(ways), new Set(['datagram']))
 })
 
-test('opens no stream while responses are late, but still notices a block', () => {
-  const { transport, time, ways, deliver } = setUp()
-  const askFor = (durationMs: number) => {
-    for (const endMs = time.ms + durationMs; time.ms < endMs; time.ms += 100) transport.send(peerId, question)
+test('opens no stream while responses are late, but still notices a block', async () => {
+  const { ask, time, ways, deliver } = setUp()
+  const askFor = async (durationMs: number) => {
+    for (const endMs = time.ms + durationMs; time.ms < endMs; time.ms += 100) await ask()
   }
   for (const responseMs of [400, 1000, 1800, 1500]) {
-    askFor(responseMs)
+    await askFor(responseMs)
     deliver(encodeFlightMessage(answer))
   }
   assert.deepEqual(new Set(ways), new Set(['datagram']))
-  askFor(5000)
+  await askFor(5000)
   assert.equal(ways.at(-1), 'stream')
 })
 
-test('keeps using datagrams for a peer that responds', () => {
-  const { transport, ways, deliver } = setUp()
+test('keeps using datagrams for a peer that responds', async () => {
+  const { ask, ways, deliver } = setUp()
   for (let turn = 0; turn < 9; turn++) {
-    transport.send(peerId, question)
+    await ask()
     deliver(encodeFlightMessage(answer))
   }
   assert.deepEqual(new Set(ways), new Set(['datagram']))
 })
 
-test('joins simultaneous messages for a peer that reads bundles, in order and within the size limit', async () => {
+test('joins simultaneous messages for a peer, in order and within the size limit', async () => {
   const [sender, receiver] = [setUp(), setUp()]
-  receiver.transport.send(peerId, question)
-  for (const body of receiver.sent) sender.deliver(body)
   const messages = Array.from({ length: 60 }, (_, index) => (index % 3 === 0 ? question : answer))
   for (const message of messages) sender.transport.send(peerId, message)
   await new Promise(setImmediate)
@@ -102,22 +102,13 @@ test('joins simultaneous messages for a peer that reads bundles, in order and wi
   )
 })
 
-test('sends one message per datagram to a peer that was downgraded', async () => {
-  const { transport, sent, deliver } = setUp()
-  deliver(bundle(encodeFlightMessage(question), []))
-  deliver(encodeFlightMessage(question))
-  for (let layer = 0; layer < 3; layer++) transport.send(peerId, question)
-  await new Promise(setImmediate)
-  assert.deepEqual(sent.map(decodeFlightMessage), [question, question, question])
-})
-
 test('a damaged bundle never throws, and yields no more bytes than it has', () => {
   const whole = bundle(encodeFlightMessage(question), [encodeFlightMessage(answer)])
   const place = fc.nat(whole.length - 1)
   const property = fc.property(place, place, fc.nat(255), (end, at, byte) => {
     const damaged = Uint8Array.from(whole).fill(byte, at, at + 1)
     for (const body of [damaged, damaged.subarray(0, end)]) {
-      assert.ok(Buffer.concat(unbundle(body).others).length <= body.length)
+      assert.ok(Buffer.concat(unbundle(body)).length <= body.length)
       setUp().deliver(body)
     }
   })

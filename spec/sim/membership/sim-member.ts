@@ -46,6 +46,7 @@ export function signMember(member: SimMember, shownName: string): SignedRecord {
     zone,
     role: 'agent',
     version: '1.0.0',
+    startedMs: 0,
     registriesCount: 0,
     registriesHash: noRegistries,
     certificateKeyHash: noKey,

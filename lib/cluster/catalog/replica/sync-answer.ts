@@ -1,11 +1,12 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { shortIdSizeBytes } from '../../../base/core/peer-id.ts'
+import { isRegistryHost } from '../../../base/core/reference.ts'
 import { FieldWriter, readFields, readVersioned } from '../../../base/core/wire.ts'
 import { type Checkpoint, readCheckpoint, writeCheckpoint } from './checkpoint.ts'
 import { checkPacked, readTagPair, writeTagPair } from './element-codec.ts'
 import type { TagPair } from './elements.ts'
-import { addRegistry } from './sync-request.ts'
+import { maxRegistries } from './sync-request.ts'
 
 /** Maximum size of one frame in a catalog response. */
 export const maxSyncFrameBytes = 65_536
@@ -170,4 +171,9 @@ function readSummary(bytes: Uint8Array): OriginSummary {
     throw new StarlingError('WIRE_MALFORMED', 'a summary lacks its origin or set hash')
   }
   return { shortId, epoch, sequence, setHashPrefix, count }
+}
+
+/** Appends a registry name unless it is invalid or the list is full. */
+function addRegistry(registries: string[], registry: string): void {
+  if (registries.length < maxRegistries && isRegistryHost(registry)) registries.push(registry)
 }

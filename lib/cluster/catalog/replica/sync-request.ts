@@ -1,6 +1,5 @@
 import { StarlingError } from '../../../base/core/errors.ts'
 import { shortIdSizeBytes } from '../../../base/core/peer-id.ts'
-import { isRegistryHost } from '../../../base/core/reference.ts'
 import { FieldWriter, readFields, readVersioned } from '../../../base/core/wire.ts'
 import { bucketCount } from './set-hash.ts'
 
@@ -29,7 +28,6 @@ export interface InventoryWant {
  * - `compare`: bucket hashes of the sender's replica. `answering` stops the receiver from starting a comparison in
  *   return.
  * - `fetch`: requests inventories.
- * - `registries`: exchanges the lists of mirrored registries.
  */
 export type SyncRequest =
   | {
@@ -39,9 +37,9 @@ export type SyncRequest =
       readonly answering: boolean
     }
   | { readonly kind: 'fetch'; readonly registry: string; readonly wants: readonly InventoryWant[] }
-  | { readonly kind: 'registries'; readonly registries: readonly string[] }
 
-const kinds = { compare: 1, fetch: 2, registries: 3 } as const
+/** The kind 3 and the field 6 are retired. */
+const kinds = { compare: 1, fetch: 2 } as const
 
 export function encodeRequest(request: SyncRequest): Uint8Array {
   const writer = new FieldWriter().uint(1, kinds[request.kind])
@@ -56,9 +54,6 @@ export function encodeRequest(request: SyncRequest): Uint8Array {
         want.bytes(4, known.buckets)
         if (known.proofOnly) want.bool(5, true)
       })
-      break
-    case 'registries':
-      writer.strings(6, request.registries)
   }
   return writer.finishVersioned()
 }
@@ -73,16 +68,13 @@ export function decodeRequest(bytes: Uint8Array): SyncRequest | undefined {
   let origins: Uint8Array | undefined
   let answering = false
   const wants: InventoryWant[] = []
-  const registries: string[] = []
   readVersioned(bytes, (field) => {
     if (field.number === 1) kind = field.uint()
     else if (field.number === 2) registry = field.string(255)
     else if (field.number === 3) origins = field.fixedBytes(shortHashesSizeBytes)
     else if (field.number === 4) answering = field.bool()
     else if (field.number === 5 && wants.length < maxWants) wants.push(readWant(field.bytes()))
-    else if (field.number === 6) addRegistry(registries, field.string(255))
   })
-  if (kind === kinds.registries) return { kind: 'registries', registries }
   if (kind === kinds.fetch) return { kind: 'fetch', registry, wants }
   if (kind !== kinds.compare) return undefined
   if (origins === undefined)
@@ -106,9 +98,4 @@ function readWant(bytes: Uint8Array): InventoryWant {
   if (shortId === undefined)
     throw new StarlingError('WIRE_MALFORMED', 'an inventory request lacks its origin')
   return { shortId, epoch, sequence, buckets, proofOnly }
-}
-
-/** Appends a registry name unless it is invalid or the list is full. */
-export function addRegistry(registries: string[], registry: string): void {
-  if (registries.length < maxRegistries && isRegistryHost(registry)) registries.push(registry)
 }

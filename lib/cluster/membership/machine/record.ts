@@ -147,9 +147,9 @@ function readPayload(payload: Uint8Array): { record: MemberRecord; publicKey: Ui
   let registriesHash: Uint8Array | undefined
   let certificateKeyHash: Uint8Array | undefined
   const p2p: Endpoint[] = []
-  const numbers = { sequence: 0, registryPort: 0, registriesCount: 0 }
+  const numbers = { sequence: 0, registryPort: 0, registriesCount: 0, startedMs: 0 }
   const texts = { name: '', zone: '', role: '', version: '' }
-  const optional: { startedMs?: number; privateHash?: string; features?: number; createdMs?: number } = {}
+  const optional: { privateHash?: string; features?: number; createdMs?: number } = {}
   readFields(payload, (part) => {
     const { number } = part
     if (number === payloadField.publicKey) publicKey = part.fixedBytes(publicKeySizeBytes)
@@ -164,7 +164,7 @@ function readPayload(payload: Uint8Array): { record: MemberRecord; publicKey: Ui
     else if (number === payloadField.registriesHash) registriesHash = Uint8Array.from(part.fixedBytes(32))
     else if (number === payloadField.certificateKeyHash)
       certificateKeyHash = Uint8Array.from(part.fixedBytes(32))
-    else if (number === payloadField.startedMs) optional.startedMs = part.uint()
+    else if (number === payloadField.startedMs) numbers.startedMs = part.uint()
     else if (number === payloadField.features) optional.features = part.uint()
     else if (number === payloadField.createdMs) optional.createdMs = part.uint()
     else if (number === payloadField.privateHash) optional.privateHash = part.hex(8)

@@ -31,11 +31,11 @@ export type FlightMessage =
       readonly lost: readonly PeerId[]
       /** The known holders of the complete blob. */
       readonly holders: readonly PeerId[]
-      /** The sender must not wait for a leader that has not started. Stewards of 0.1.0 ignore this. */
+      /** The sender must not wait for a leader that has not started. */
       readonly cannotWait?: true
-      /** The sender reads ahead of its containerd. Stewards of 0.4.0 and earlier ignore this. */
+      /** The sender reads ahead of its containerd. */
       readonly cannotLead?: true
-      /** The leader of the image, which is expected to claim this blob too. Stewards of 0.3.0 and earlier ignore it. */
+      /** The leader of the image, which is expected to claim this blob too. */
       readonly leader?: PeerId
     } & FlightKey &
       Pick<Progress, 'offset' | 'sizeBytes'>)
@@ -47,10 +47,8 @@ export type FlightMessage =
       readonly type: 'verdict'
       readonly id: number
       readonly verdict: Role | 'none' | 'defer'
-      /** The new leader replaces one that is starved. Only nodes of 0.2.0 and earlier read this. */
-      readonly isReplacement?: true
       readonly parent: PeerId | undefined
-      /** The leader at the root of that parent's tree. Nodes of 0.3.0 and earlier ignore it. */
+      /** The leader at the root of that parent's tree. */
       readonly leader?: PeerId
       /** Interval of the progress reports that the steward wants. */
       readonly intervalMs: number
@@ -63,7 +61,7 @@ export type FlightMessage =
       readonly slots: number
     } & FlightKey &
       Progress)
-  /** From a steward: the follower should continue at this parent. Nodes of 0.4.0 and earlier ignore it. */
+  /** From a steward: the follower should continue at this parent. */
   | ({ readonly type: 'move'; readonly parent: PeerId } & FlightKey)
   /** To a parent: requests its status. */
   | ({ readonly type: 'ask' } & FlightKey)
@@ -71,28 +69,28 @@ export type FlightMessage =
   | ({
       readonly type: 'status'
       readonly quietMs: number
-      /** A follower's own parent, that node's parent, and so on. The last one is the root. Nodes of 0.1.0 neither send nor read this. */
+      /** A follower's own parent, that node's parent, and so on. The last one is the root. */
       readonly ancestors?: readonly PeerId[]
-      /** The follower's own parent has data for it, and uploads this many bytes per second. Nodes of 0.2.0 and earlier ignore it. */
+      /** The follower's own parent has data for it, and uploads this many bytes per second. */
       readonly sourceRate?: number
-      /** The rate at which the flight's leader downloads, if it is in the sender's zone. Nodes of 0.2.0 and earlier ignore it. */
+      /** The rate at which the flight's leader downloads, if it is in the sender's zone. */
       readonly registryRate?: number
       /**
        * The time since the leader last sent its containerd to the registry, or since this download's first data if that is
-       * longer. Nodes of 0.2.0 and earlier ignore it.
+       * longer.
        */
       readonly activeMs?: number
-      /** An upper bound of the rate at which the leader downloads this image. Nodes of 0.3.0 and earlier ignore it. */
+      /** An upper bound of the rate at which the leader downloads this image. */
       readonly leaderRate?: number
-      /** A lower bound of the leader's average rate from this registry. Nodes of 0.3.0 and earlier ignore it. */
+      /** A lower bound of the leader's average rate from this registry. */
       readonly averageRate?: number
-      /** The rate at which a follower receives data while it waits for some. Nodes of 0.3.0 and earlier ignore it. */
+      /** The rate at which a follower receives data while it waits for some. */
       readonly feedRate?: number
-      /** The follower's containerd reads more slowly than its source sends. Nodes of 0.3.0 and earlier ignore it. */
+      /** The follower's containerd reads more slowly than its source sends. */
       readonly isSlowReader?: true
-      /** The leader's containerd is downloading, so it is in no cycle of waits. Nodes of 0.2.0 and earlier ignore it. */
+      /** The leader's containerd is downloading, so it is in no cycle of waits. */
       readonly isUnblocked?: true
-      /** The leader has taken over from another node. Nodes of 0.2.0 and earlier ignore it. */
+      /** The leader has taken over from another node. */
       readonly isReplacement?: true
     } & FlightKey &
       Progress)
@@ -229,8 +227,7 @@ export function decodeFlightMessage(body: Uint8Array): FlightMessage | undefined
   const role = roles[number('role') - 1]
   if (type === 'verdict') {
     if (role === undefined || (role === 'follow' && parent === undefined)) return undefined
-    const verdict = { type, id, verdict: role, parent, intervalMs: number('interval'), ...named }
-    return number('replacement') === 1 ? { ...verdict, isReplacement: true } : verdict
+    return { type, id, verdict: role, parent, intervalMs: number('interval'), ...named }
   }
   if (type === undefined) return undefined
   if (digest === undefined || registry === '')

@@ -133,9 +133,7 @@ export class Steward {
         intervalMs,
         ...leader,
       } as const
-      const isReplacement =
-        what === 'lead' && [...(tree?.all() ?? [])].some((one) => one.root && one.progress.state === 'stuck')
-      return [{ type: 'send', to: from, message: isReplacement ? { ...message, isReplacement } : message }]
+      return [{ type: 'send', to: from, message }]
     }
     const text = keyText(claim)
     if (this.#corruptFlights.isCorrupt(text, from)) {

@@ -166,16 +166,10 @@ export class Exchange {
     const { signal } = this.out
     const answer = signal.aborted ? unavailable(abortReason(signal)) : failure
     this.reason = { code: answer.reason, text: answer.message }
-    const { back, route, registry = '', boot, head } = this.request
-    if (back === undefined || route.kind !== 'blob' || signal.aborted) {
-      // Containerd does not read the body of a 404. It closes the connection instead, which costs a TLS handshake.
-      const isEmpty = answer.status === 404 && isContainerd(this.headers['user-agent'])
-      sendFailure(this.out, boot ? forNewNode(answer) : answer, head, isEmpty || boot !== undefined)
-      return
-    }
-    // A 0.1.0 node relayed its containerd here. That node knows other holders, whereas an error would send containerd upstream.
-    const { name, digest } = route
-    this.redirect(digest, `https://${back}/v2/${name}/blobs/${digest}?ns=${encodeURIComponent(registry)}`)
+    const { boot, head } = this.request
+    // Containerd does not read the body of a 404. It closes the connection instead, which costs a TLS handshake.
+    const isEmpty = answer.status === 404 && isContainerd(this.headers['user-agent'])
+    sendFailure(this.out, boot ? forNewNode(answer) : answer, head, isEmpty || boot !== undefined)
   }
 
   /** Sends the headers of a 200 or 206 response. */
@@ -197,12 +191,6 @@ export class Exchange {
   }
 
   /** Responds 307 (RFC 9110 §15.4.8). */
-  redirect(digest: Digest, location: string): void {
-    this.source = 'redirect'
-    this.out.head(307, { ...contentHeaders(digest), location, 'content-length': 0 }, 0)
-    this.out.finish()
-  }
-
   notModified(digest: Digest): void {
     this.reason = { code: 'not-modified', text: 'the client has it already' }
     this.source = 'memory'

@@ -1,5 +1,4 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { isIP } from 'node:net'
 import type { BootKeyKind } from '../../../base/core/boot-entry.ts'
 import { listedLayerParameter, unfinishedParameter } from '../../../base/core/candidate.ts'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
@@ -11,7 +10,6 @@ import {
   secondEntryHeader,
   secondEntryPath,
 } from '../../../base/core/mirror-header.ts'
-import { formatEndpoint, parseHostPort } from '../../../base/core/peer.ts'
 import { type Platform, parsePlatform } from '../../../base/core/platform.ts'
 import { canonicalRegistry, isRegistryHost, isRepository, isTag } from '../../../base/core/reference.ts'
 import type { OciFailure } from './oci-error.ts'
@@ -60,8 +58,6 @@ export interface RegistryRequest {
   readonly isUnfinished?: true
   /** The platform to resolve a tag for. Defaults to this machine's. */
   readonly platform?: Platform
-  /** The 0.1.0 node that relayed this request. A failure redirects containerd back to that `host:port`. */
-  readonly back?: string | undefined
 }
 
 /** The header by which a proxying node marks its requests. */
@@ -139,7 +135,6 @@ export function parseRequest(
   const entry = alias === secondEntryPath ? 'second' : secondEntryHeader in headers && 'first'
   const head = method === 'HEAD'
   const platform = parsePlatform(String(headers[platformHeader] ?? ''))
-  const back = parseBack(query.get('back'))
   return {
     value: {
       head,
@@ -148,7 +143,6 @@ export function parseRequest(
       fromPeer,
       fromStarling,
       anonymous,
-      back,
       ...(entry && !fromPeer && !anonymous && { entry }),
       ...(headers[hopHeader] === '1' && query.has(listedLayerParameter) && { isListedLayer: true }),
       ...(fromPeer && !anonymous && query.has(unfinishedParameter) && { isUnfinished: true }),
@@ -164,12 +158,6 @@ export function requestedContent({ route, entry }: RegistryRequest): ContentRequ
   if (entry === 'second' && 'digest' in route) return undefined
   const kind = route.kind === 'blob' ? 'blobs' : 'manifests'
   return { repository: route.name, kind, target: 'tag' in route ? route.tag : route.digest }
-}
-
-/** Accepts only an IP address with a port, so that a redirect never names a host. */
-function parseBack(text: string | null): string | undefined {
-  const endpoint = parseHostPort(text ?? '')
-  return endpoint !== undefined && isIP(endpoint.host) !== 0 ? formatEndpoint(endpoint) : undefined
 }
 
 function parseRegistry(query: URLSearchParams): Parsed<string | undefined> {

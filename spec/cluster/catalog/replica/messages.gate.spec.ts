@@ -100,7 +100,6 @@ describe('synchronization requests and responses', () => {
         { shortId: 'ffffffffffffffff', epoch: 0, sequence: 0, buckets: undefined, proofOnly: true },
       ],
     },
-    { kind: 'registries', registries: ['docker.io', 'r.example:5000'] },
   ] as const
   const { origin } = sample()
   const answers = [
@@ -131,8 +130,8 @@ describe('synchronization requests and responses', () => {
   it('ignore unknown kinds and invalid registry names', () => {
     assert.equal(decodeRequest(new FieldWriter().uint(1, 77).finishVersioned()), undefined)
     assert.equal(decodeAnswer(new FieldWriter().uint(1, 77).finishVersioned()), undefined)
-    const request = { kind: 'registries', registries: ['../../etc', 'ok.example', 'a b', ''] } as const
-    assert.deepEqual(decodeRequest(encodeRequest(request)), {
+    const answer = { kind: 'registries', registries: ['../../etc', 'ok.example', 'a b', ''] } as const
+    assert.deepEqual(decodeAnswer(encodeAnswer(answer)), {
       kind: 'registries',
       registries: ['ok.example'],
     })

@@ -258,6 +258,7 @@ export class FakeNetwork {
         zone: 'z1',
         role: 'agent',
         version: '1.0.0',
+        startedMs: 0,
         certificateKeyHash: keyHashOf(host.peerId),
         ...options.facts,
       },

@@ -37,6 +37,7 @@ export function makeRecord(peerId: PeerId, fields: Partial<MemberRecord> = {}): 
     zone: 'z1',
     role: 'agent',
     version: '1.0.0',
+    startedMs: 0,
     registriesCount: 1,
     registriesHash: hashRegistries(['docker.io']),
     certificateKeyHash: new Uint8Array(32).fill(3),

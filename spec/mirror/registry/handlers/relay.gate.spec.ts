@@ -31,17 +31,3 @@ test('large blobs go through the verifying proxy', async () => {
     assert.deepEqual([status, digestOf(body)], [200, digest])
   }
 })
-
-test('a holder serves a request that a 0.1.0 node relayed, and redirects it back if the blob is gone', async () => {
-  await using holder = await startPlane(node('holder'), { host: '127.0.41.3' })
-  const digest = holder.control.local.put(randomBytes(100_000))
-  const path = `${blobPath(digest)}&hop=1&back=${encodeURIComponent('127.0.0.1:6443')}`
-  const served = await fetchFrom(holder.endpoint, node('asking'), path, asContainerd)
-  assert.deepEqual([served.status, digestOf(served.body)], [200, digest])
-  holder.control.local.blobs.delete(digest)
-  const { status, headers } = await fetchFrom(holder.endpoint, node('asking'), path, asContainerd)
-  assert.deepEqual(
-    [status, decodeURIComponent(headers.location ?? '')],
-    [307, `https://127.0.0.1:6443${blobPath(digest)}`],
-  )
-})
