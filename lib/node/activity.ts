@@ -99,7 +99,7 @@ export function createActivity(options: ActivityOptions): Activity {
         kept: { usedBytes, budgetBytes: Math.min(budgetBytes, Number.MAX_SAFE_INTEGER) },
       }),
       ...(status.prefetches && { prefetches: status.prefetches.map(({ state }) => state) }),
-      upstreams: status.upstreams ?? [],
+      upstreams: status.upstreams,
       totals: history.totals(),
       configRevision: options.config().revision,
       downPeers: cluster
@@ -117,7 +117,7 @@ export function createActivity(options: ActivityOptions): Activity {
     if (clock.monotonicMs() < nextCheckMs) return
     // This measures CPU time. Elapsed time would include throttling and stalls, and delay the next check by minutes.
     const before = process.threadCpuUsage()
-    const current = view().status().problemDetails ?? []
+    const current = view().status().problemDetails
     warnings.look(current)
     problemLog.update(current)
     const { user, system } = process.threadCpuUsage(before)

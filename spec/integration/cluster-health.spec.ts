@@ -10,14 +10,10 @@ import type {
 import type { RecentPull } from '../../lib/tools/cli/recent-pulls.ts'
 import { eventually, repeatUntil } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { beyondGate } from '../support/scope.ts'
 import { runCli } from '../tools/cli/run-cli.ts'
 import { type Lab, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
 
-/** Version 0.4.0, the last one without health reports. */
-const oldRelease = '848043de'
 const timeoutMs = 40_000
 
 describe('cluster health with containerd', { skip: skipLab }, () => {
@@ -183,20 +179,5 @@ describe('cluster health with containerd', { skip: skipLab }, () => {
     await lab.node(0).starling.stop()
     await lab.node(0).starling.start()
     assert.partialDeepStrictEqual(await reported('down'), { code: 1, health: 'unknown' })
-  })
-
-  it('shows an older node as unknown, and exchanges traffic counts with it', {
-    skip: beyondGate || skipWithoutReleased(oldRelease),
-  }, async () => {
-    const { starling } = lab.node(2)
-    starling.bin = await releasedBin(oldRelease)
-    await starling.start()
-    await lab.cluster.waitWhole()
-    const { traffic, counts } = await reported('unsupported')
-    assert.equal(counts.unknown, 1)
-    for (const viewer of [starling, lab.node(0).starling]) {
-      const { answered, neighbours } = await viewer.ops<ClusterActivityView>('activity')
-      assert.deepEqual([answered, neighbours], [3, traffic.savedBytes])
-    }
   })
 })

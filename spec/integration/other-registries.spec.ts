@@ -9,7 +9,6 @@ import { waitHolders } from './containerd-lab.ts'
 
 /** Only `guarded` has a private repository. */
 const [open, guarded] = ['open.test', 'guarded.test']
-const _waits = { timeoutMs: 20_000, intervalMs: 100 }
 
 describe('content under the name of another registry', () => {
   let cluster: Cluster

@@ -20,8 +20,6 @@ import { type Lab, type LabNode, registry, skipLab, startLab } from './container
 import { imageOf, outlook, sees } from './private-auto-nodes.ts'
 import { type PasswordRegistry, setPrivate, startTokenRegistry } from './private-lab.ts'
 
-/** Version 0.12.0, the last one whose health reports never exceed a datagram. */
-const shortening = 'a73cf0fb'
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 const backOff = () => elapse(10_000, "the kubelet's back-off")
 
@@ -241,26 +239,6 @@ describe('a new installation that mirrors "*", on three versions of containerd',
         const images = outage?.failures.flatMap(({ images }) => images) ?? []
         assert.doesNotMatch(JSON.stringify(outage), /PROXY|…/)
         return names.every((name) => images.includes(nameOf(name)))
-      }, waiting)
-    })
-
-    it('the report of an older node is shown without cut texts, and that node reads the new ones', {
-      skip: beyondGate || skipWithoutReleased(shortening),
-    }, async () => {
-      await third.starling.stop()
-      third.starling.bin = await releasedBin(shortening)
-      await third.starling.start()
-      await lab.cluster.waitWhole()
-      await getsSecondEntry(third)
-      for (const node of [second, third]) await failOn(node)
-      const failingOn = (view: ClusterHealthView, { starling }: LabNode) =>
-        view.nodes
-          .find(({ name }) => name === starling.name)
-          ?.problems.find(({ code }) => code === 'PULL_FAILING')
-      await eventually(async () => {
-        const view = await viewOf(first)
-        assert.doesNotMatch(JSON.stringify(view), /…/)
-        return failingOn(view, third)?.omitted && failingOn(await viewOf(third), second)
       }, waiting)
     })
   })

@@ -12,7 +12,7 @@ export const checkLineSchema = object(
   {
     what: text,
     verdict: choice('ok', 'warning', 'wrong'),
-    /** Absent if the verdict is `ok`, and in the findings of nodes before 0.3.0. */
+    /** Absent if the verdict is `ok`. */
     code: optional(choice(...problemCodes)),
     /** The finding and its fix. */
     detail: text,

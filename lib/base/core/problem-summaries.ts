@@ -1,4 +1,4 @@
-/** The general summary of each problem. It applies to an occurrence without its own, such as one from a node up to 0.13.0. */
+/** The general summary of each problem. It applies to an occurrence without its own. */
 export const problemSummaries = {
   CONFIG_REJECTED: 'a configuration or trust file is invalid',
   CONFIG_INEFFECTIVE: 'a setting has no effect',

@@ -225,17 +225,17 @@ export const podName = object({ namespace: text, name: text }, 'PodName')
 
 /** The fields by which the views group and show a problem. No view derives them from the message. */
 export const problemParts = {
-  /** The problem in a few words. Absent up to 0.13.0. */
-  summary: optional(text),
-  /** Its reason, with the actual values. Absent up to 0.13.0. */
-  cause: optional(text),
-  /** The registry whose outage causes the problem. Absent up to 0.12.0. */
+  /** The problem in a few words. */
+  summary: text,
+  /** Its reason, with the actual values. */
+  cause: text,
+  /** The registry whose outage causes the problem. */
   registry: optional(text),
-  /** For `PULL_FAILING`: all images that fail for this reason. Absent up to 0.12.0. */
+  /** For `PULL_FAILING`: all images that fail for this reason. */
   images: optional(list(text)),
-  /** The pods that the problem affects, up to 100. Absent unless Starling may list pods, and up to 0.13.0. */
+  /** The pods that the problem affects, up to 100. Absent unless Starling may list pods. */
   pods: optional(list(podName)),
-  /** For `PEER_DOWN`: the ID of that peer. Absent up to 0.13.0. */
+  /** For `PEER_DOWN`: the ID of that peer. */
   peerId: optional(text),
 }
 
@@ -262,7 +262,7 @@ export const causeSeparator = ': '
 
 /**
  * Creates a problem. A cause of several lines, such as a file's list of errors, is joined into one line.
- * @param ownFix replaces the general fix. It also ends the message, because `check`, events and older peers show only that.
+ * @param ownFix replaces the general fix. It also ends the message, because `check` and events show only that.
  */
 export function problem(code: ProblemCode, finding: ProblemFinding, ownFix?: string): Problem {
   const { severity, fix } = problemCatalog[code]

@@ -65,8 +65,10 @@ export interface WatchChange {
   readonly peers: readonly string[]
 }
 
-/** Response to a watch. `view` is absent if nothing has changed. */
-export type WatchAnswer = Omit<WatchChange, 'view'> & { readonly view?: ClusterView }
+/** Response to a watch. `view` and `revoked` are absent if nothing has changed. */
+export type WatchAnswer =
+  | WatchChange
+  | (Omit<WatchChange, 'view' | 'revoked'> & { readonly view?: undefined })
 
 export interface ServerJoinRequest {
   readonly name: string

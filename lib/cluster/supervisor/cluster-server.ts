@@ -201,9 +201,9 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
   }
 
   async function changeFor() {
-    const { view, ...change } = await service.watch({}, self, options.signal)
-    if (view === undefined)
+    const change = await service.watch({}, self, options.signal)
+    if (change.view === undefined)
       throw new StarlingError('INTERNAL', 'the first watch response has no cluster view')
-    return { ...change, view }
+    return change
   }
 }

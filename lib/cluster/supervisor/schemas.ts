@@ -77,7 +77,7 @@ export const supervisorSchemas = {
   JoinRequest: object({ name, token, password, ...keyProof, ...reach }),
   RenewRequest: object({ ...keyProof, ...reach }),
   JoinAnswer: object({ servingCertificate: pem, clientCertificate: pem, ...change }),
-  WatchAnswer: object(change, ['view']),
+  WatchAnswer: object(change, ['view', 'revoked']),
   ServerJoinRequest: object({ name, token, password, urls }),
   SealedAnswer: object({
     salt: text(64, 'base64'),

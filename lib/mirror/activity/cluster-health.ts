@@ -79,7 +79,7 @@ export function expectingRevision(
   return { ...cluster, ...rankNodes(nodes) }
 }
 
-function rankNodes(nodes: readonly NodeHealthView[]): Omit<ClusterHealthView, 'traffic'> {
+function rankNodes(nodes: readonly NodeHealthView[]): Omit<ClusterHealthView, 'traffic' | 'upstreams'> {
   const counts = { healthy: 0, warning: 0, error: 0, unknown: 0, left: 0 }
   for (const { health } of nodes) counts[health]++
   return {
@@ -150,11 +150,7 @@ function withSymptoms(nodes: readonly NodeHealthView[], loads: readonly (NodeLoa
     .sort((a, b) => (a.message < b.message ? -1 : 1))
   return nodes.map((node) => {
     if (node.unknownReason !== 'down') return node
-    // Nodes up to 0.13.0 report a peer that is down only by its name, which an earlier machine may have had too. So a report with the
-    // peer's ID is preferred.
-    const report =
-      reports.find(({ peerId }) => peerId === node.peerId) ??
-      reports.find(({ peerId, message }) => peerId === undefined && message.startsWith(`${node.name} `))
+    const report = reports.find(({ peerId }) => peerId === node.peerId)
     if (report === undefined) return node
     const finding = findingOf('PEER_DOWN', report, problemCatalog.PEER_DOWN.fixOn(node.name))
     return { ...node, symptom: report.message, finding }
@@ -162,15 +158,15 @@ function withSymptoms(nodes: readonly NodeHealthView[], loads: readonly (NodeLoa
 }
 
 function findingsOf(
-  { name, version }: NodeIdentity,
+  { name }: NodeIdentity,
   load: NodeLoad | undefined,
   ignoredCodes: readonly string[],
 ): HealthFindings {
-  if (load?.health === undefined) return unknown(load === undefined ? 'no-response' : 'unsupported')
+  if (load?.health === undefined) return unknown('no-response')
   const { problems: listed, problemCodes = 0, upstreams = [] } = load.health
   const problems = listed
     .filter(({ code }) => !ignoredCodes.includes(code))
-    .map((summary) => problemView(summary, { name, version, upstreams }))
+    .map((summary) => problemView(summary, { name, upstreams }))
   return {
     health: problems[0]?.severity ?? 'healthy',
     ...(load.health.configRevision !== undefined && { configRevision: load.health.configRevision }),

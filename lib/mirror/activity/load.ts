@@ -21,13 +21,12 @@ export interface HealthReport {
   readonly downPeers: readonly NodeIdentity[]
   /** See `NodeConfig.revision`. */
   readonly configRevision?: string | undefined
-  /** The space of the node's kept copies. Absent if it keeps none by its settings, and up to 0.8.0. */
+  /** The space of the node's kept copies. Absent if it keeps none by its settings. */
   readonly kept?: { readonly usedBytes: number; readonly budgetBytes: number }
-  /** The state of each prefetch. Absent without `prefetch.enabled`, and up to 0.10.0. */
+  /** The state of each prefetch. Absent without `prefetch.enabled`. */
   readonly prefetches?: readonly (typeof prefetchStates)[number][]
-  /** Absent up to 0.11.0. */
   readonly upstreams?: readonly UpstreamView[]
-  /** Set if the report was shortened for a datagram: the number of problem codes in the complete one. Absent up to 0.12.0. */
+  /** Set if the report was shortened for a datagram: the number of problem codes in the complete one. */
   readonly problemCodes?: number
 }
 

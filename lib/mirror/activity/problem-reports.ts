@@ -19,13 +19,13 @@ import type { Field, FieldWriter } from '../../base/core/wire.ts'
 import { maxPullsSizeBytes } from './pull-codec.ts'
 
 /**
- * One occurrence of a problem, as it is sent to peers. Older nodes read only `message`, so it contains the summary, the cause and the
- * fix. Newer nodes separate those by the positions below.
+ * One occurrence of a problem, as it is sent to peers. Its `message` contains the summary, the cause and the fix, which the positions
+ * below separate.
  */
 export interface Occurrence extends Pick<Problem, 'message' | 'registry' | 'images' | 'pods' | 'peerId'> {
-  /** Where the cause begins, after the occurrence's own summary. Absent if it has none or is truncated, and up to 0.13.0. */
+  /** Where the cause begins, after the occurrence's own summary. Absent if it has none or is truncated. */
   readonly causeIndex?: number
-  /** Where the message's own fix begins. Absent if it has none or is truncated, and up to 0.11.0. */
+  /** Where the message's own fix begins. Absent if it has none or is truncated. */
   readonly fixIndex?: number
 }
 
@@ -34,7 +34,7 @@ export interface ProblemSummary extends Occurrence {
   readonly code: string
   readonly severity: Severity
   readonly count: number
-  /** Absent in a shortened report, and up to 0.12.0. */
+  /** Absent in a shortened report. */
   readonly further?: readonly Occurrence[]
 }
 
@@ -53,12 +53,12 @@ const field = {
   peerId: 11,
 } as const
 const maxOccurrences = 32
-/** Ends a truncated text, in every version. */
+/** Ends a truncated text. */
 export const cutMark = '…'
 
 /** Summarizes a node's problems for its peers, errors first. A node that is not ready or shares nothing always has one. */
 export function summarizeProblems(
-  { problemDetails = [], sharing }: Pick<StatusView, 'problemDetails' | 'sharing'>,
+  { problemDetails, sharing }: Pick<StatusView, 'problemDetails' | 'sharing'>,
   { reasons }: ReadyView,
 ): ProblemSummary[] {
   const all = [...problemDetails]
@@ -166,26 +166,12 @@ function readOccurrenceField(part: Field, into: OccurrenceFields): void {
 
 interface Reporter {
   readonly name: string
-  readonly version: string
   readonly upstreams: readonly UpstreamView[]
-}
-
-/** Versions up to 0.11.0 do not mark a message's own fix, so the general one might contradict it. */
-const marksFixes = (version: string) => !/^0\.(?:\d|1[01])\./.test(version)
-
-/**
- * Version 0.13.0 does not mark where the cause of a failing pull begins. Its message first lists the images, which differ between
- * nodes, so the views could not group the nodes by their cause.
- */
-function causeIndexOf({ message, causeIndex, images }: Occurrence): number {
-  if (causeIndex !== undefined) return causeIndex
-  return (images && /^containerd cannot pull .*?: /.exec(message)?.[0].length) ?? 0
 }
 
 /** The summary, cause and fix of an occurrence. A newer node may report a code that this version does not define. */
 export function findingOf(code: string, occurrence: Occurrence, generalFix: string) {
-  const { message, fixIndex } = occurrence
-  const causeIndex = causeIndexOf(occurrence)
+  const { message, causeIndex = 0, fixIndex } = occurrence
   return {
     summary: causeIndex
       ? message.slice(0, causeIndex - causeSeparator.length)
@@ -198,9 +184,9 @@ export function findingOf(code: string, occurrence: Occurrence, generalFix: stri
 /** The entry for `NodeHealthView.problems`. */
 export function problemView(summary: ProblemSummary, reporter: Reporter): NodeHealthView['problems'][number] {
   const { code, severity, count, further = [] } = summary
-  const { name, version, upstreams } = reporter
+  const { name, upstreams } = reporter
   const statusFix = `On ${name}, run ${advice.command('status', name)}`
-  const generalFix = marksFixes(version) ? problemCatalog[code as ProblemCode]?.fixOn(name) : undefined
+  const generalFix = problemCatalog[code as ProblemCode]?.fixOn(name)
   const viewOf = (one: Occurrence, fix = generalFix ?? statusFix) => ({
     message: one.message,
     ...findingOf(code, one, fix),

@@ -103,7 +103,7 @@ function k3sProblems({ hosts, settings }: StatusSources): Problem[] {
 
 function importProblems({ folder, files, problem: reason }: ImportView): Problem[] {
   const problems = problemsOf('IMPORT_FAILED', reason && `the images directory ${folder}: ${reason}`)
-  for (const { file, problem: failure, waiting, missing = [] } of files) {
+  for (const { file, problem: failure, waiting, missing } of files) {
     problems.push(...problemsOf('IMPORT_FAILED', failure))
     if (waiting.length > 0) problems.push(problem('IMPORT_WAITING', waitingLine(file, waiting)))
     if (missing.length === 0) continue

@@ -22,7 +22,7 @@ export function setStateMetrics(metrics: Metrics, sources: StatusSources, export
     role,
     zone,
     certificates,
-    problemDetails: problems = [],
+    problemDetails: problems,
     containerd,
     privateProblems = [],
     prefetches,

@@ -163,10 +163,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
 }
 
 /** Lists the running node's problems that no earlier check has reported. */
-function remainingProblems(
-  { problemDetails = [], containerd = [] }: StatusView,
-  lines: readonly CheckLine[],
-) {
+function remainingProblems({ problemDetails, containerd = [] }: StatusView, lines: readonly CheckLine[]) {
   const covered = new Set([...lines, ...containerd].map(({ code }) => code))
   return problemDetails
     .filter(({ code }) => !covered.has(code))
@@ -192,7 +189,7 @@ async function nodeLines(
       ...(others === undefined ? [] : [{ what: 'other nodes', ...others }]),
     ]
   }
-  const { sharing, contacts = [], problemDetails = [] } = node.status
+  const { sharing, contacts = [], problemDetails } = node.status
   const codeOf = (text: string) => problemDetails.find(({ message }) => message === text)?.code
   const { active, reason } = sharing
   const state = active

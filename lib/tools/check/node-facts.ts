@@ -34,12 +34,10 @@ const presentStates = ['alive', 'suspect', 'stalled'] as const
 /** Queries the running node, or returns the reason why it cannot be reached. */
 export async function askNode(ops: NodeQuestions): Promise<NodeAnswers | string> {
   try {
-    const parts = presentStates.map(async (state) => {
-      const { items } = await ops.listPeers({ state, limit: maxPeers + 1 })
-      // Nodes before 0.1.0 may ignore the state filter.
-      return items.filter((peer) => peer.state === state)
-    })
-    const peers = (await Promise.all(parts)).flat()
+    const pages = await Promise.all(
+      presentStates.map((state) => ops.listPeers({ state, limit: maxPeers + 1 })),
+    )
+    const peers = pages.flatMap(({ items }) => items)
     return { status: await ops.status(), peers, metrics: await ops.metrics() }
   } catch (error) {
     if (error instanceof StarlingError && error.code === 'OPS_UNAVAILABLE') return error.format()

@@ -28,7 +28,6 @@ const paints: Readonly<Record<string, Paint>> = {
 const unknownReasons = {
   down: 'the node is down',
   'no-response': 'the node did not respond',
-  unsupported: 'this version does not report its health',
 }
 
 /** Whether every node has reported, and none has an error. */
@@ -81,7 +80,7 @@ export function clusterText(
     ['kept', keptLines(nodes)],
     ['prefetches', prefetchLines(nodes)],
     // A registry that is down has its entry among the problems.
-    ['registries', upstreamLines(cluster.upstreams?.filter(({ state }) => state !== 'down'))],
+    ['registries', upstreamLines(cluster.upstreams.filter(({ state }) => state !== 'down'))],
     ['in an outage', outageLines(cluster.outage, incidentWords(cluster).isFailing)],
     ['problems', problems.length > 0 ? [] : 'none reported'],
   ])

@@ -4,11 +4,10 @@ import { StarlingError } from '../../base/core/errors.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
 import { unlistedReasons } from '../../base/core/outage-readiness.ts'
 import { parseReference, type Reference, tryParseReference } from '../../base/core/reference.ts'
-import { version } from '../../base/system/version.ts'
 import { readManifests } from '../../images/spread/manifest-files.ts'
 import { manifestImages, type ScanOptions } from '../../images/spread/manifest-images.ts'
 import type { CliContext } from './context.ts'
-import { fetchImagePages, fetchOutageReadiness, fetchPeerOverview } from './lists.ts'
+import { fetchImagePages, fetchOutageReadiness } from './lists.ts'
 import { warnOnce } from './output.ts'
 import { warnOfSkipped } from './spread-images.ts'
 
@@ -48,11 +47,8 @@ export async function imagesInUse(
     else if (unlistedReasons.some((unlisted) => unlisted === reason)) omitted.push(`${reference}; ${fix}`)
   }
   warnOnce(context, 'omitted, because no node shares them', omitted)
-  // Version 0.10.0 does not announce that a multi-platform build is running.
-  const peers = use === 'running' ? (await fetchPeerOverview(node)).items : []
-  const isMixed = peers.some((peer) => peer.state !== 'left' && peer.version !== version)
-  if (outage === undefined || outage.unreportedNodes || isMixed)
-    context.note('warning: the export may omit the images of older or unresponsive nodes')
+  if (outage === undefined || outage.unreportedNodes)
+    context.note('warning: the export may omit the images of unresponsive nodes')
   if (references.length > 0) return references.flatMap(withHubSpellings)
   throw new StarlingError('NOT_FOUND', 'no image is known to be in use', {
     hint: `pass a list or manifests with --filename, or ${advice.set({ 'keepUsed.enabled': true })}`,

@@ -1,7 +1,6 @@
 import type { OpsClient } from '../../adapters/ops-client/client.ts'
-import type { StarlingError } from '../../base/core/errors.ts'
 import type { ImageView, Page, PeerView } from '../../base/core/ops-view.ts'
-import { type OutageReadiness, outageReadiness } from '../../base/core/outage-readiness.ts'
+import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
 
 /** A typical page of this size stays under 1 MiB and blocks the node for only a few milliseconds. */
 const pageSize = 1000
@@ -43,12 +42,7 @@ export function truncationNote({ total, items }: Page<unknown>): string {
   return more > 0 ? `and ${more} more; filter with --search, or use --output json\n` : ''
 }
 
-/** Counts the images in use. A node of 0.9.0 lacks that route, and knows only the listed ones. Undefined after a failure. */
+/** Counts the images in use. Undefined after a failure. */
 export function fetchOutageReadiness(node: OpsClient): Promise<OutageReadiness | undefined> {
-  return node
-    .outage()
-    .catch(async (error: StarlingError) =>
-      error.code === 'NOT_FOUND' ? outageReadiness((await fetchImagePages(node)).items) : undefined,
-    )
-    .catch(() => undefined)
+  return node.outage().catch(() => undefined)
 }

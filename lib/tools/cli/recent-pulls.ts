@@ -29,7 +29,6 @@ export interface RecentPull {
   readonly missed: number
   /** The most relevant reason: of a miss caused by a fault, else of any miss, else of a failure, else of the last request. */
   readonly reason: string
-  /** Null if the node is older than 0.3.0. */
   readonly reasonCode: RequestReason | null
   /** Why the registry resolved the tag, or null if it did not. Tag resolution does not count as a download. */
   readonly tagReason: string | null
@@ -45,18 +44,8 @@ export function recentPulls(transfers: readonly TransferView[]): RecentPull[] {
   const own = transfers
     .filter(({ client }) => client === null)
     .toSorted((a, b) => startOf(a) - startOf(b) || Number(isTag(b)) - Number(isTag(a)))
-  const pulls = Map.groupBy(own, (request, index) => request.pull ?? guessPull(own.slice(0, index + 1)))
+  const pulls = Map.groupBy(own, ({ pull }) => pull)
   return [...pulls.values()].map(pullOf).toReversed()
-}
-
-/** Nodes before 0.14.0 name no pull. The last of these requests then belongs to its repository's latest request for a tag. */
-function guessPull(requests: readonly TransferView[]): TransferView | undefined {
-  const { registry, repository } = requests.at(-1) ?? {}
-  const related = requests.filter((one) => one.registry === registry && one.repository === repository)
-  // Containerd can request a tag at both of Starling's entries.
-  return (
-    related.findLast((one, index) => isTag(one) && one.target !== related[index - 1]?.target) ?? related[0]
-  )
 }
 
 /** Queries the registry for the newest incomplete pulls that fell back to it and have no recorded explanation. */

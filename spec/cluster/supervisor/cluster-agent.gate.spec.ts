@@ -166,7 +166,7 @@ describe('a node that has joined', () => {
         if (!isBad) return connection.watch(query, signal)
         const { view, peers } = await connection.watch({}, signal)
         assert.ok(view)
-        return { revision: 'bad', view: { ...view, serverCaPem: 'no certificate' }, peers }
+        return { revision: 'bad', view: { ...view, serverCaPem: 'no certificate' }, revoked: [], peers }
       },
     })
     await agent.start()

@@ -107,7 +107,7 @@ it('requests an image in use that has no holder, and names each one that is not 
   assert.equal(notes.length, 1)
 })
 
-it('selects only the running builds, and warns about a lost image and an older node', async () => {
+it('selects only the running builds, and warns about a lost image and an unresponsive node', async () => {
   const build = { reference: 'r.test/x:1', registry: 'r.test', repository: 'x', tag: '1', inUse: true }
   const node = {
     listImages: async () => ({
@@ -117,8 +117,10 @@ it('selects only the running builds, and warns about a lost image and an older n
         { ...build, digest: b, running: true },
       ],
     }),
-    listPeers: async () => ({ total: 1, items: [{ state: 'alive', version: '0.9.0' }] }),
-    outage: async () => ({ notReady: [{ reference: 'r.test/lost:1', reason: 'no-holder' }] }),
+    outage: async () => ({
+      unreportedNodes: 1,
+      notReady: [{ reference: 'r.test/lost:1', reason: 'no-holder' }],
+    }),
   } as unknown as OpsClient
   const notes: string[] = []
   const references = await imagesInUse(node, { note: (line) => notes.push(line) }, 'running')

@@ -44,9 +44,10 @@ test('nodes that left, were revoked, failed long ago or were replaced do not cou
 
 test('a node that is not ready or shares nothing reports a problem', () => {
   const codes = (active: boolean, reasons: string[]) =>
-    summarizeProblems({ sharing: { active, reason: '' } }, { ready: reasons.length === 0, reasons }).map(
-      ({ code }) => code,
-    )
+    summarizeProblems(
+      { problemDetails: [], sharing: { active, reason: '' } },
+      { ready: reasons.length === 0, reasons },
+    ).map(({ code }) => code)
   assert.deepEqual(codes(true, ['listing']), ['STORE_UNAVAILABLE'])
   assert.deepEqual(codes(false, []), ['SHARING_OFF'])
 })

@@ -39,11 +39,11 @@ describe('an outage', () => {
     assert.ok(text.indexOf('REGISTRY_UNREACHABLE') < text.indexOf('saved:'))
   })
 
-  it('has one failure for each reason, also from nodes of 0.13.0, which send no summary', () => {
+  it('has one failure for each reason', () => {
     const cause = 'no node has the image'
-    const reports = ['r.test:5000/a:1', 'r.test:5000/b:1', 'r.test:5000/c:1'].map((image, index) => {
+    const reports = ['r.test:5000/a:1', 'r.test:5000/b:1', 'r.test:5000/c:1'].map((image) => {
       const summary = `containerd cannot pull ${image}`
-      const finding = index === 0 ? { summary, cause } : `${summary}: ${cause}`
+      const finding = { summary, cause }
       return inDatagram(loadWith([{ ...problem('PULL_FAILING', finding, 'wait'), images: [image] }]))
     })
     assert.deepEqual(
@@ -246,7 +246,7 @@ describe('other problems', () => {
     assert.partialDeepStrictEqual(node?.problems, sent)
   })
 
-  it('appear with their text and fix if a node up to 0.13.0 reports them, or a newer one with its own code', () => {
+  it('appear with their text and fix if they have no summary of their own, or the code of a newer version', () => {
     const { health, ...load } = fakeLoad()
     const common = { severity: 'warning', count: 1, message: 'a: b; do c', fixIndex: 6 } as const
     const problems = ['DISK_LOW', 'FUTURE'].map((code) => ({ code, ...common }))
@@ -255,16 +255,6 @@ describe('other problems', () => {
         ({ code, details, fixes }) => [code, details, fixes],
       ),
       problems.map(({ code }) => [code, ['a: b'], ['Do c']]),
-    )
-  })
-
-  it("get no general fix from a version that does not mark a message's own", () => {
-    const old = fakeMember('old')
-    const peers = [{ ...old, record: { ...old.record, version: '0.11.0' } }]
-    const responses = new Map([[old.record.peerId, fakeLoad(['COPIES_MISSING'])]])
-    assert.match(
-      causes(fakeClusterHealth({}, { peers, responses }))[0]?.fixes.join() ?? '',
-      /starling status/,
     )
   })
 })

@@ -9,10 +9,13 @@ import type {
   StatusView,
   WhereView,
 } from '../../../lib/base/core/ops-view.ts'
+import { problem } from '../../../lib/base/core/problems.ts'
 import { fakeClusterHealth } from '../../support/fake-health.ts'
 
 export const testDigest = `sha256:${'ab'.repeat(32)}`
 export const testPeerId = '12D3KooWtest'
+
+const dispute = problem('TAG_DISPUTED', 'the tag docker.io/library/alpine:3 is disputed')
 
 const status: StatusView = {
   name: 'node-1',
@@ -42,7 +45,9 @@ const status: StatusView = {
     },
   ],
   certificates: [{ name: 'serving', notAfter: '2027-01-01T00:00:00.000Z' }],
-  problems: ['the tag docker.io/library/alpine:3 is disputed'],
+  upstreams: [],
+  problems: [dispute.message],
+  problemDetails: [dispute],
 }
 
 const peer: PeerView = {
@@ -73,6 +78,7 @@ const drain: DrainView = {
   onlyThere: [{ registry: 'docker.io', digest: testDigest }],
   imagesCount: 1,
   images: ['docker.io/library/alpine:3'],
+  copyAs: [`docker.io/library/alpine:3@${testDigest}`],
   code: 'something-lost',
   verdict: '1 digest and 1 image would be on no live node any more',
 }
@@ -85,6 +91,7 @@ const image: ImageView = {
   digest: testDigest,
   local: true,
   holders: ['node-1', 'node-2'],
+  holdersCount: 2,
   whole: ['node-1', 'node-2'],
 }
 
@@ -95,7 +102,14 @@ const peers: readonly PeerView[] = [
 ]
 const images: readonly ImageView[] = [
   image,
-  { ...image, reference: 'docker.io/library/busybox:1', local: false, holders: ['node-2'], whole: null },
+  {
+    ...image,
+    reference: 'docker.io/library/busybox:1',
+    local: false,
+    holders: ['node-2'],
+    holdersCount: 1,
+    whole: null,
+  },
 ]
 
 const traffic = { here: 1000, neighbours: 5000, upstream: 2000, given: 3000 }
@@ -114,6 +128,7 @@ const transfer: TransferView = {
   startedAt: '2026-01-01T00:00:00.000Z',
   durationMs: 1.5,
   reason: 'no live node of the cluster announces docker.io/library/alpine:3',
+  reasonCode: 'no-holder',
 }
 
 function pageOf<T>(all: readonly T[], offset: number, limit = all.length): Page<T> {
@@ -163,7 +178,16 @@ export function fakeNodeView(changes: Partial<NodeView> = {}): NodeView {
     request(id) {
       if (id !== 'known') throw new StarlingError('NOT_FOUND', 'no such request')
       const shares = [{ peer: 'node-2', bytes: 9 }]
-      return { id, status: 200, source: 'peer', reason: 'from node-2', shares, bytes: 9, durationMs: 3 }
+      return {
+        id,
+        status: 200,
+        source: 'peer',
+        reason: 'from node-2',
+        reasonCode: 'peer',
+        shares,
+        bytes: 9,
+        durationMs: 3,
+      }
     },
     transfers: () => ({ running: [], recent: [transfer] }),
     spread: () => ({ given: [], fetching: [] }),
@@ -181,12 +205,22 @@ export function fakeNodeView(changes: Partial<NodeView> = {}): NodeView {
       const { code, verdict } = this.where(query)
       const step = {
         step: 'order',
+        code: 'peer',
         state: 'good',
         text: 'node-2 is asked first, the only one that has it',
       } as const
       const part = { digest: testDigest, kind: 'manifest', sizeBytes: 500, here: false } as const
       const content = [{ ...part, holders: ['node-2'], holdersCount: 1 }]
-      return { query, digest: testDigest, code, verdict, steps: [step], content, last: [transfer] }
+      return {
+        query,
+        digest: testDigest,
+        code,
+        outcome: 'cluster',
+        verdict,
+        steps: [step],
+        content,
+        last: [transfer],
+      }
     },
     follow: () => () => {},
     ready: () => ({ ready: true, reasons: [] }),

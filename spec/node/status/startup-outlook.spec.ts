@@ -12,6 +12,7 @@ const listed = (repository: string, tag: string): ImageView => ({
   digest,
   local: true,
   holders: ['a'],
+  holdersCount: 1,
   whole: ['a'],
   withoutRegistry: { pullable: true, reason: 'public', detail: '' },
 })

@@ -29,6 +29,7 @@ function image(name: string, obstacle?: Partial<ImageView['withoutRegistry']>): 
     digest,
     local: true,
     holders: [],
+    holdersCount: 0,
     whole: null,
     withoutRegistry,
   }

@@ -52,6 +52,7 @@ describe('starling check for private images', () => {
       digest,
       local: true,
       holders: [],
+      holdersCount: 0,
       whole: null,
     }))
     const lines = await privateLines(node, registries, {

@@ -27,6 +27,7 @@ const request = (seconds: number, changes: Partial<TransferView>): TransferView 
   source: 'peer',
   startedAt: new Date(Date.UTC(2026, 0, 1) + seconds * 1000).toISOString(),
   durationMs: 500,
+  pull: 1,
   ...changes,
 })
 const digest = (sign: string) => `sha256:${sign.repeat(64)}`
@@ -94,7 +95,7 @@ describe('starling explain', () => {
 describe('recent pulls', () => {
   it('group related local requests, newest first', () => {
     const pulls = recentPulls([
-      request(100, { target: '3', state: 'missed', reason: 'again' }),
+      request(100, { target: '3', state: 'missed', reason: 'again', pull: 2 }),
       request(3, {
         target: digest('b'),
         state: 'missed',
@@ -171,9 +172,9 @@ describe('recent pulls', () => {
     }
   })
 
-  it('are distinguished by tag', () => {
+  it('are named after their tags', () => {
     const pulls = recentPulls([
-      request(2, { target: '4' }),
+      request(2, { target: '4', pull: 2 }),
       request(1, { target: digest('a') }),
       request(0, { target: '3' }),
     ])
@@ -186,8 +187,8 @@ describe('recent pulls', () => {
 
 it('a kubelet retry counts as a separate pull', () => {
   const pulls = recentPulls([
-    request(4, { target: digest('a'), bytes: 70, from: ['node-2'] }),
-    request(3, { target: '3' }),
+    request(4, { target: digest('a'), bytes: 70, from: ['node-2'], pull: 2 }),
+    request(3, { target: '3', pull: 2 }),
     request(1, { target: digest('a'), bytes: 30, from: ['node-2'], state: 'broken' }),
     request(0, { target: '3' }),
     request(0, { target: '3' }),

@@ -54,7 +54,7 @@ export const transfer = object(
   {
     /** A sequence number that restarts with the node. */
     id: number,
-    /** The same for all requests of one pull. Absent for the request of a peer, and before 0.14.0. */
+    /** The same for all requests of one pull. Absent for the request of a peer. */
     pull: optional(number),
     state: choice('running', 'done', 'broken', 'missed'),
     registry: nullable(text),
@@ -72,8 +72,7 @@ export const transfer = object(
     durationMs: number,
     /** The routing decision and its reason, in one line. */
     reason: text,
-    /** Absent before 0.3.0. */
-    reasonCode: optional(requestReason),
+    reasonCode: requestReason,
     /** For containerd's manifest requests: the image was `stored` after it, was already `present`, or stayed `absent`. */
     image: optional(choice('stored', 'present', 'absent')),
     /** For a miss: why the registry was unreachable at about that time. */
@@ -97,8 +96,8 @@ export const explain = object(
     digest: nullable(text),
     /** Which nodes hold the digest. */
     code: whereCode,
-    /** The machine-readable verdict. Absent before 0.3.0, like the code of a step. */
-    outcome: optional(choice(...explainOutcomes)),
+    /** The machine-readable verdict. */
+    outcome: choice(...explainOutcomes),
     /** One line: where the bytes would come from, and why. */
     verdict: text,
     /** The safest remedy, if the pull fails or misses the cluster for a reason that an operator can remove. */
@@ -116,7 +115,7 @@ export const explain = object(
         /** `hosts`: the hosts.toml in use. `rule`: the matching configuration rule. `order`: the ranking of holders. */
         step: choice('hosts', 'rule', 'tag', 'content', 'order', 'fallback'),
         state: choice('good', 'warning', 'bad'),
-        code: optional(choice(...new Set(Object.values(stepCodes).flat()))),
+        code: choice(...new Set(Object.values(stepCodes).flat())),
         text,
       }),
     ),

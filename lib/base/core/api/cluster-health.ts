@@ -27,19 +27,19 @@ export const nodeHealth = object(
     state: memberState,
     /** `unknown`: the node did not report. `left`: it is gone, and no longer expected. */
     health: choice('healthy', 'warning', 'error', 'unknown', 'left'),
-    /** Why the health is unknown. `unsupported`: the node's version does not report it. */
-    unknownReason: optional(choice('down', 'no-response', 'unsupported')),
+    /** Why the health is unknown. */
+    unknownReason: optional(choice('down', 'no-response')),
     /** For a node that is down: its peers' observation, and the next step. */
     symptom: optional(text),
-    /** The same in separate fields. Absent up to 0.13.0. */
+    /** The same in separate fields. */
     finding: optional(object({ summary: text, cause: text, fix: text })),
-    /** For the first four nodes that are down: up to 100 of their pods. Absent unless Starling may list pods, and up to 0.13.0. */
+    /** For the first four nodes that are down: up to 100 of their pods. Absent unless Starling may list pods. */
     pods: optional(list(podName)),
-    /** Identifies the chart values that the node has loaded. Absent without the chart, and up to 0.6.0. */
+    /** Identifies the chart values that the node has loaded. Absent without the chart. */
     configRevision: optional(text),
-    /** The space of its kept copies. Absent without `keep` and `keepUsed`, and up to 0.8.0. */
+    /** The space of its kept copies. Absent without `keep` and `keepUsed`. */
     kept: optional(object({ usedBytes: number, budgetBytes: number })),
-    /** The state of each of its prefetches. Absent without `prefetch.enabled`, and up to 0.10.0. */
+    /** The state of each of its prefetches. Absent without `prefetch.enabled`. */
     prefetches: optional(list(choice(...prefetchStates))),
     /** One entry per code, errors first. */
     problems: list(
@@ -55,7 +55,7 @@ export const nodeHealth = object(
         ...problemParts,
         /** The other occurrences. */
         further: optional(list(object({ message: text, fix: text, ...problemParts }))),
-        /** The number of occurrences that the report of an older or unresponsive node does not describe, or that exceed 32. */
+        /** The number of occurrences that the report of an unresponsive node does not describe, or that exceed 32. */
         omitted: optional(number),
       }),
     ),
@@ -75,8 +75,8 @@ export const clusterHealth = object(
     counts: object({ healthy: number, warning: number, error: number, unknown: number, left: number }),
     /** The sum over the nodes that reported. */
     traffic: object(totals),
-    /** The health of each registry in use, the worst first. Nodes up to 0.11.0 neither show nor report it. */
-    upstreams: optional(list(clusterUpstream)),
+    /** The health of each registry in use, the worst first. */
+    upstreams: list(clusterUpstream),
     /** The nodes that need attention come first. */
     nodes: list(nodeHealth),
   },

@@ -62,8 +62,8 @@ export const image = object(
     local: flag,
     /** The nodes that hold the manifest or index. A paged list shows at most 20. */
     holders: list(text),
-    /** The exact number of holders. Absent before 0.1.0. */
-    holdersCount: optional(number),
+    /** The exact number of holders. */
+    holdersCount: number,
     /** The nodes that hold the complete image for a platform that this node also has, or null if that is unknown. */
     whole: nullable(list(text)),
     wholeCount: optional(nullable(number)),
@@ -71,9 +71,9 @@ export const image = object(
     kept: optional(object({ by: list(text), lastUsedAt: nullable(time) })),
     /** A container has used the build within `keepUsed.period`. Absent without `keepUsed`. */
     inUse: optional(flag),
-    /** A live node has a container of the build now. Absent without `keepUsed`, and up to 0.10.0. */
+    /** A live node has a container of the build now. Absent without `keepUsed`. */
     running: optional(flag),
-    /** Whether a node could pull the image while its registry is down. Absent up to 0.4.0. */
+    /** Whether a node could pull the image while its registry is down. */
     withoutRegistry: optional(
       object({
         pullable: flag,
@@ -101,9 +101,9 @@ export const image = object(
         ),
         /** The reason, and any setting that changes it, in one line. */
         detail: text,
-        /** The safest way to make the image `pullable`. Absent up to 0.8.0. */
+        /** The safest way to make the image `pullable`. */
         remedy: optional(text),
-        /** The registry's response to an anonymous request, if the image counts as private for lack of evidence. Absent up to 0.6.0. */
+        /** The registry's response to an anonymous request, if the image counts as private for lack of evidence. */
         upstream: optional(choice('refused', 'missing', 'unknown')),
         /** Set with `upstream`: how to share the image if its registry does not have it. */
         fix: optional(text),
@@ -154,8 +154,8 @@ export const drain = object(
     /** The images whose only complete copy or only manifest is on that node. */
     imagesCount: number,
     images: list(text),
-    /** The references under which `images` are copied, each with its digest. Absent before 0.3.0. */
-    copyAs: optional(list(text)),
+    /** The references under which `images` are copied, each with its digest. */
+    copyAs: list(text),
     verdict: text,
     /** The machine-readable verdict. */
     code: choice('nothing-lost', 'something-lost'),
@@ -170,8 +170,7 @@ export const request = object(
     source: requestSource,
     /** The decision and its reason in one line. */
     reason: text,
-    /** Absent before 0.3.0. */
-    reasonCode: optional(requestReason),
+    reasonCode: requestReason,
     /** The bytes that each peer served. */
     shares: list(object({ peer: text, bytes: number })),
     bytes: number,

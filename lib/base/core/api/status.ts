@@ -70,8 +70,8 @@ export const imports = object(
       object({
         file: text,
         images: list(text),
-        /** Imported images that have been removed from the store since. They are not in `images`. Absent before 0.3.0. */
-        missing: optional(list(text)),
+        /** Imported images that have been removed from the store since. They are not in `images`. */
+        missing: list(text),
         problem: orUndefined(text),
         /** References of a list that no node has yet, and why each could not be pulled. */
         waiting: list(object({ name: text, reason: text })),
@@ -141,25 +141,23 @@ export const flight = object(
 )
 
 export const keep = object({
-  /** The node that manages the images in `short`: this one, or up to 0.8.0 a server, and null if none is available. */
-  by: nullable(text),
+  /** The node that manages the images in `short`: this one. */
+  by: text,
   /** The number of under-replicated images. Each has one managing node, which reports it. */
-  short: optional(number),
-  /** The number of kept copies on this node. This and the following fields are absent up to 0.8.0. */
-  copies: optional(number),
+  short: number,
+  /** The number of kept copies on this node. */
+  copies: number,
   /** The size of their blobs, including those that containers use too. */
-  usedBytes: optional(number),
-  budgetBytes: optional(number),
+  usedBytes: number,
+  budgetBytes: number,
   /** Up to 100 of the under-replicated images for which no node was found. */
-  missing: optional(
-    list(object({ reference: text, copies: number, wanted: number, reason: choice(...shortages) })),
-  ),
-  /** Up to 100 images that have lost their last copy in the past week, as far as this node has noticed. Absent up to 0.9.0. */
-  lost: optional(list(object({ reference: text, digest: text, reason: choice(...lossCauses), at: time }))),
-  /** The images used on this node that wait for their first copy. This and the next field are absent up to 0.10.0. */
-  waiting: optional(number),
+  missing: list(object({ reference: text, copies: number, wanted: number, reason: choice(...shortages) })),
+  /** Up to 100 images that have lost their last copy in the past week, as far as this node has noticed. */
+  lost: list(object({ reference: text, digest: text, reason: choice(...lossCauses), at: time })),
+  /** The images used on this node that wait for their first copy. */
+  waiting: number,
   /** The used images that have vanished before their first copy, since the node started. */
-  missed: optional(number),
+  missed: number,
 })
 
 export const prefetch = object(
@@ -204,8 +202,8 @@ export const status = object(
     members: object({ alive: number, suspect: number, stalled: number, dead: number, left: number }),
     connections: number,
     registries: list(registrySummary),
-    /** The health of each registry in use. Absent up to 0.11.0. */
-    upstreams: optional(list(upstream)),
+    /** The health of each registry in use. */
+    upstreams: list(upstream),
     certificates: list(object({ name: text, notAfter: time })),
     imports: optional(imports),
     /** Present on servers and on nodes that joined one. */
@@ -224,8 +222,8 @@ export const status = object(
     contacts: optional(list(text)),
     /** The problems that need an operator's attention, one line each. */
     problems: list(text),
-    /** The same problems in the same order, with codes. Nodes before 0.3.0 omit it. */
-    problemDetails: optional(list(problemSchema)),
+    /** The same problems in the same order, with codes. */
+    problemDetails: list(problemSchema),
   },
   'Status',
 )
@@ -236,7 +234,7 @@ export const ready = object(
     reasons: list(text),
     /** Why containerd bypasses this mirror, if it is known to. */
     passedBy: optional(text),
-    /** The node is starting its services or listing its store. Absent up to 0.10.0. */
+    /** The node is starting its services or listing its store. */
     starting: optional(flag),
   },
   'Ready',

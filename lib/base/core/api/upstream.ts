@@ -11,9 +11,9 @@ const fields = {
   since: optional(time),
   /** The error of the last failed request, unless the state is `up` or `unknown`. */
   reason: optional(text),
-  /** With `down`: containerd has failed there too, so Starling's own proxy is not the cause. Absent up to 0.12.0. */
+  /** With `down`: containerd has failed there too, so Starling's own proxy is not the cause. */
   failsForContainerd: optional(flag),
-  /** With `down`: Starling connects directly, so it may only lack containerd's proxy. Up to 0.13.0, `reason` states that. */
+  /** With `down`: Starling connects directly, so it may only lack containerd's proxy. */
   mayNeedProxy: optional(flag),
   /** The pulls that the cluster has served because the registry failed, or while it was down. A node counts from the start of the last outage. */
   servedPulls: number,

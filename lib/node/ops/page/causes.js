@@ -1,6 +1,6 @@
 // The dashboard and `starling status --cluster` both show one entry for each cause, with this module.
 
-import { groupProblems, podsOf, withFinding } from './problem-groups.js'
+import { groupProblems, podsOf } from './problem-groups.js'
 import { counted, someOf } from './words.js'
 
 /** @import { ClusterHealthView, ClusterUpstreamView, NodeHealthView } from '../../../base/core/activity-view.ts' */
@@ -37,11 +37,6 @@ const impliedCodes = ['REGISTRY_UNREACHABLE', 'PRIVATE_UNVERIFIED', 'PULL_FAILIN
 /** An entry lists this many variants of a summary or a cause. */
 const maxVariants = 5
 
-const unknownTexts = {
-  'no-response': ['no response to the health query', 'Check the CPU load and the Starling log there'],
-  unsupported: ['this version does not report its health', 'Upgrade Starling there'],
-}
-
 /** @param {Pick<Cause, 'title'> & Partial<Cause>} given @returns {Cause} */
 const cause = (given) => ({
   code: '',
@@ -62,7 +57,7 @@ const asTitle = (/** @type {string} */ text) =>
 const forPods = (/** @type {readonly string[]} */ pods) =>
   pods.length > 0 ? ` for ${counted(new Set(pods).size, 'pod')}` : ''
 const isDown = (/** @type {NodeHealthView} */ node) => node.unknownReason === 'down'
-const downIn = (/** @type {ClusterHealthView} */ { upstreams = [] }) =>
+const downIn = (/** @type {ClusterHealthView} */ { upstreams }) =>
   upstreams.filter(({ state }) => state === 'down')
 
 /**
@@ -102,9 +97,7 @@ function reportsOf(nodes) {
     .filter((node) => !isDown(node))
     .flatMap(({ name, problems }) =>
       problems.flatMap(({ code, severity, count, omitted = 0, further = [], ...first }) =>
-        (omitted < count ? [first, ...further] : []).map((one) =>
-          withFinding({ code, severity, name, ...one }),
-        ),
+        (omitted < count ? [first, ...further] : []).map((one) => ({ code, severity, name, ...one })),
       ),
     )
 }
@@ -251,10 +244,10 @@ function variantLines(reports, part) {
  * @param {readonly NodeHealthView[]} nodes
  */
 function unknownCauses(nodes) {
-  const silent = Object.entries(unknownTexts).flatMap(([reason, [text, fix = '']]) => {
-    const names = namesOf(nodes.filter(({ unknownReason }) => unknownReason === reason))
-    return names.length === 0 ? [] : cause({ title: `Health unknown: ${text}`, nodes: names, fixes: [fix] })
-  })
+  const names = namesOf(nodes.filter(({ unknownReason }) => unknownReason === 'no-response'))
+  const title = 'Health unknown: no response to the health query'
+  const fixes = ['Check the CPU load and the Starling log there']
+  const silent = names.length === 0 ? [] : [cause({ title, nodes: names, fixes })]
   const omissions = nodes.flatMap(({ name, problems, omittedCodes = 0 }) => [
     ...problems.flatMap(({ code, severity, omitted }) => (omitted ? { name, code, severity, omitted } : [])),
     ...(omittedCodes > 0 ? [{ name, code: 'others', severity: 'warning', omitted: omittedCodes }] : []),
@@ -283,7 +276,7 @@ export function incidentWords(cluster) {
   const downNodes = cluster.nodes.filter(isDown).length
   const pods = reportsOf(cluster.nodes).flatMap(podsOf)
   const images = new Set([
-    ...(cluster.upstreams ?? []).flatMap(({ failingPulls }) => failingPulls),
+    ...cluster.upstreams.flatMap(({ failingPulls }) => failingPulls),
     ...reportsOf(cluster.nodes).flatMap(({ images = [] }) => images),
   ])
   const countWith = (/** @type {string} */ code) =>
@@ -318,7 +311,7 @@ export function incidentWords(cluster) {
  * @param {StatusView} status
  * @returns {ClusterHealthView}
  */
-export function clusterOf({ name, peerId, version, zone, startedAt, problemDetails = [], upstreams = [] }) {
+export function clusterOf({ name, peerId, version, zone, startedAt, problemDetails, upstreams }) {
   const problems = problemDetails.map((problem) => ({ ...problem, count: 1 }))
   const health =
     problems.find(({ severity }) => severity === 'error')?.severity ?? problems[0]?.severity ?? 'healthy'

@@ -16,8 +16,7 @@ export const copiesOf = ({ whole, holders }) => whole ?? holders
  * Returns the number of copies, which can exceed the length of the truncated node list.
  * @param {ImageView} image
  */
-const countOf = ({ whole, wholeCount, holders, holdersCount }) =>
-  wholeCount ?? whole?.length ?? holdersCount ?? holders.length
+const countOf = ({ whole, wholeCount, holdersCount }) => wholeCount ?? whole?.length ?? holdersCount
 
 /**
  * Reports whether exactly one node holds the image.

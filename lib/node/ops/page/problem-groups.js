@@ -24,13 +24,5 @@ export function groupProblems(reports) {
   return { groups: groups.slice(0, maxGroups), others: groups.slice(maxGroups).flat() }
 }
 
-/**
- * The API of a node up to 0.13.0 has only messages, which then count as causes.
- * @template {{ readonly message: string, readonly summary?: string, readonly cause?: string }} T
- * @param {T} problem
- * @returns {T & Finding}
- */
-export const withFinding = (problem) => ({ summary: '', cause: problem.message, ...problem })
-
 /** @param {{ readonly pods?: readonly { readonly namespace: string, readonly name: string }[] }} problem */
 export const podsOf = ({ pods = [] }) => pods.map(({ namespace, name }) => `${namespace}/${name}`)

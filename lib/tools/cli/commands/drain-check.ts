@@ -69,19 +69,13 @@ const imagesPerOrder = 100
 
 /** Copies by digest, because the tag may have moved or been deleted in the registry. */
 async function copyToOtherNodes(
-  { peerId, images, copyAs }: DrainView,
+  { peerId, copyAs }: DrainView,
   { private: isPrivate, authority, maxDisk, ...options }: Options,
   context: CliContext,
 ): Promise<void> {
   const node = await findNode(options, spreadAnswerMs)
-  const named = [...(copyAs ?? [])]
-  // A node before 0.3.0 reports only tags.
-  for (const image of copyAs === undefined ? images : []) {
-    const { digest } = await node.where(image)
-    if (digest !== null) named.push(`${image}@${digest}`)
-  }
-  for (let at = 0; at < named.length; at += imagesPerOrder) {
-    const part = named.slice(at, at + imagesPerOrder)
+  for (let at = 0; at < copyAs.length; at += imagesPerOrder) {
+    const part = copyAs.slice(at, at + imagesPerOrder)
     const order = {
       images: part,
       assignTags: true,

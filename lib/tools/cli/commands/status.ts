@@ -9,7 +9,7 @@ import type {
 import type { OutageReadiness } from '../../../base/core/outage-readiness.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { expectingRevision } from '../../../mirror/activity/cluster-health.ts'
-import { podsOf, withFinding } from '../../../node/ops/page/problem-groups.js'
+import { podsOf } from '../../../node/ops/page/problem-groups.js'
 import { podsLine } from '../cause-text.ts'
 import { clusterText, isOperational, waitForCluster } from '../cluster-status.ts'
 import { type CliContext, examples, exitCodes } from '../context.ts'
@@ -88,7 +88,7 @@ export function addStatusCommand(program: Command, context: CliContext): void {
         return print(
           context,
           options.output,
-          { ...status, ...(await outageIf(status.keep?.copies !== undefined)) },
+          { ...status, ...(await outageIf(status.keep !== undefined)) },
           statusText,
         )
       }
@@ -114,7 +114,7 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
   const storeText = [store.kind, store.version, store.state, store.problem].filter(
     (part) => part !== undefined,
   )
-  const isFailing = status.problemDetails?.some(({ code }) => code === 'PULL_FAILING') === true
+  const isFailing = status.problemDetails.some(({ code }) => code === 'PULL_FAILING')
   const facts = formatFacts([
     ['node', `${status.name}${status.zone === '' ? '' : ` in zone ${status.zone}`} (${status.role})`],
     ['peer id', status.peerId],
@@ -156,12 +156,11 @@ function statusText(status: StatusView & { readonly outage?: OutageReadiness }):
   return `${facts}\n${formatTable(header, rows)}`
 }
 
-/** Groups the causes between their summary and their fix. Nodes before 0.3.0 report only messages. */
-function problemLines({ problems, problemDetails }: StatusView): readonly string[] {
-  if (problemDetails === undefined) return problems
+/** Groups the causes between their summary and their fix. */
+function problemLines({ problemDetails }: StatusView): readonly string[] {
   const bySummary = Map.groupBy(
-    problemDetails.map(withFinding),
-    ({ code, severity, summary }) => `${code} (${severity})${summary && `: ${summary}`}`,
+    problemDetails,
+    ({ code, severity, summary }) => `${code} (${severity}): ${summary}`,
   )
   return [...bySummary].flatMap(([heading, group]) => [
     heading,
@@ -207,14 +206,9 @@ function clusterFacts(cluster: ClusterStatusView | undefined): readonly (readonl
   ]
 }
 
-function keepText({ by, short, copies, usedBytes = 0, budgetBytes = 0 }: KeepView): string {
-  if (copies !== undefined) {
-    const usage = `${counted(copies, 'image')} in ${formatSize(usedBytes)} of ${formatSize(budgetBytes)}`
-    return short ? `${usage}; ${counted(short, 'under-replicated image')}` : usage
-  }
-  if (by === null) return 'no server is available to manage replication'
-  const what = short === undefined ? 'see its status for details' : counted(short, 'under-replicated image')
-  return `replication managed by ${by}: ${what}`
+function keepText({ short, copies, usedBytes, budgetBytes }: KeepView): string {
+  const usage = `${counted(copies, 'image')} in ${formatSize(usedBytes)} of ${formatSize(budgetBytes)}`
+  return short ? `${usage}; ${counted(short, 'under-replicated image')}` : usage
 }
 
 function prefetchLines(prefetches: StatusView['prefetches']): readonly string[] {

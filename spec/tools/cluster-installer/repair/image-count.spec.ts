@@ -17,7 +17,7 @@ function row(name: string, seed: string, outlook: Partial<ImageView['withoutRegi
   const reference = `r.test/${name}`
   const { registry, repository, tag = '' } = parseReference(reference)
   const withoutRegistry = { pullable: false, reason: 'incomplete', detail: '', ...outlook } as const
-  const holders = { local: true, holders: [], whole: [] }
+  const holders = { local: true, holders: [], holdersCount: 0, whole: [] }
   return {
     reference,
     registry,
