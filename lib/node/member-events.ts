@@ -21,7 +21,7 @@ export function followMembers(parts: MemberFollowers): () => void {
     const { peerId } = record
     // A suspected member remains a holder until it is found stalled or dead.
     const origin = isReachable(state) ? 'live' : 'down'
-    if (!self) catalog.setOriginState(peerId, origin, membership.registriesOf(peerId), record.features)
+    if (!self) catalog.setOriginState(peerId, origin, membership.registriesOf(peerId))
     if (state === 'dead') gone.closeConnections(peerId)
     // Refuting a suspicion is no sign of recovery: a peer on a congested link does so repeatedly.
     if (state === 'alive' && change.from !== 'suspect') selector.sources.peers.recovered(peerId)

@@ -11,7 +11,6 @@ import {
 } from '../../base/core/cluster.ts'
 import { describeError } from '../../base/core/errors.ts'
 import { rpcProtocols } from '../../base/core/messaging.ts'
-import { memberFeatures } from '../../base/core/peer.ts'
 import { type PeerId, publicKeyFromPeerId, shortIdOf } from '../../base/core/peer-id.ts'
 import { CatalogContext, type CatalogOptions, type MirroredRegistry } from './context.ts'
 import { createEpochFile } from './epoch.ts'
@@ -50,10 +49,6 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
   let mirrors: MirrorSet = { names: [], wildcard: false }
   const leftOut = new Set<string>()
   let started = false
-  /** Members by whether they understand reserved tags. A node before 0.3.0 would list and replicate them as real tags. */
-  const membersByVersion = { current: new Set<PeerId>(), older: new Set<PeerId>() }
-  /** The live members that would take grants for tags. */
-  const withoutGrants = new Set<PeerId>()
 
   function join(name: string): MirroredRegistry {
     const mirrored = context.open(name)
@@ -129,34 +124,12 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     for (const mirrored of context.registries.values()) publisher.schedule(mirrored)
   }
 
-  function noteFeatures(origin: PeerId, state: OriginState, features: number): void {
-    membersByVersion.current.delete(origin)
-    membersByVersion.older.delete(origin)
-    if (state !== 'removed')
-      membersByVersion[features & memberFeatures.listedNames ? 'current' : 'older'].add(origin)
-    const touched = context.local.offerListings(
-      membersByVersion.older.size === 0 && membersByVersion.current.size > 0,
-    )
-    if (touched.size > 0) announce(touched)
-    if (state === 'live' && !(features & memberFeatures.grants)) withoutGrants.add(origin)
-    else withoutGrants.delete(origin)
-    announcePairs(context.local.marks.offer(withoutGrants.size === 0))
-    announcePairs(context.local.tagNotes.offer(withoutGrants.size === 0))
-    announcePairs(context.local.grants.offer(withoutGrants.size === 0))
-  }
-
   function announcePairs(pairs: readonly TagPair[]): void {
     if (pairs.length > 0) announce(new Map(pairs.map((pair) => [pairText(pair), pair])))
   }
 
-  function setOriginState(
-    origin: PeerId,
-    state: OriginState,
-    registries?: readonly string[],
-    features = 0,
-  ): void {
+  function setOriginState(origin: PeerId, state: OriginState, registries?: readonly string[]): void {
     if (origin === options.peerId || context.stopped) return
-    noteFeatures(origin, state, features)
     setState(origin, state)
     if (registries === undefined || state !== 'live') return
     context.registriesOf.set(origin, registries)
@@ -228,7 +201,7 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     setGrants: (grants, group) => announcePairs(context.local.grants.replace(grants, group)),
     setMarks: (marks, group) => announcePairs(context.local.marks.replace(marks.map(markGrant), group)),
     setTagNotes: (notes, group) => announcePairs(context.local.tagNotes.replace(notes.map(noteGrant), group)),
-    carriesGrants: () => withoutGrants.size === 0,
+    carriesGrants: () => true,
     leftOut: () => [...leftOut],
     setMirrors,
     setOriginState,

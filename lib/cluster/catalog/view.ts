@@ -4,7 +4,7 @@ import type { PeerId } from '../../base/core/peer-id.ts'
 import type { CatalogContext, MirroredRegistry } from './context.ts'
 import type { TagPair } from './replica/elements.ts'
 import { completeSets, holdersOfImage, soleDigests } from './replica/image-holders.ts'
-import { isReserved, reservedTags, shownTag } from './replica/listed-names.ts'
+import { isReserved, shownTag } from './replica/listed-names.ts'
 import {
   findGrants,
   findHolders,
@@ -61,12 +61,7 @@ export function createCatalogView(context: CatalogContext) {
     },
     findLatest(registry, repository) {
       const mirrored = registries.get(registry)
-      const found = mirrored && findLatest(mirrored.state, repository)
-      if (found !== undefined && found.state !== 'unknown') return found
-      const own = (mirrored === undefined ? [] : local.listings(registry)).find(
-        (pair) => pair.repository === repository && pair.tag === reservedTags.latest,
-      )
-      return own === undefined ? { state: 'unknown' } : { state: 'agreed', digest: own.digest, holders: 1 }
+      return mirrored === undefined ? { state: 'unknown' } : findLatest(mirrored.state, repository)
     },
     tagHolders(registry, repository, tag) {
       const mirrored = registries.get(registry)
@@ -75,9 +70,7 @@ export function createCatalogView(context: CatalogContext) {
     builds(registry, repository) {
       const mirrored = registries.get(registry)
       if (mirrored === undefined) return []
-      // A node without peers announces no listings.
-      const own = local.listings(registry).filter((pair) => pair.repository === repository)
-      return [...new Set([...liveNames(mirrored.state, repository), ...own].map(({ digest }) => digest))]
+      return [...new Set(Array.from(liveNames(mirrored.state, repository), ({ digest }) => digest))]
     },
     hasLocal: (registry, digest) => registries.has(registry) && local.hasDigest(registry, digest),
     hasBlob: (digest) => local.blob(digest) !== undefined,
@@ -197,7 +190,6 @@ function* eachTag(
   const registries = [...context.registries.values()].sort((a, b) => (`${a.name}/` < `${b.name}/` ? -1 : 1))
   for (const { name, state } of registries) {
     if (registry !== undefined && name !== registry) continue
-    for (const pair of livePairs(state, context.local.listings(name), included))
-      yield new ListedTag(name, pair, state)
+    for (const pair of livePairs(state, included)) yield new ListedTag(name, pair, state)
   }
 }

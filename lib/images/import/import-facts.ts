@@ -2,7 +2,7 @@
 
 import { type Build, sourceOf } from '../../base/archive/import-entries.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
-import { isReachable, memberFeatures } from '../../base/core/peer.ts'
+import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { parseReference } from '../../base/core/reference.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -22,13 +22,11 @@ export function clusterFacts({ catalog, membership }: PeerNetwork): ImportCluste
   const peers = others.flatMap(({ state, record }) => (isReachable(state) ? record : []))
   const live = new Set([self, ...peers].map(({ name }) => name))
   const recordsOf = (ids: readonly PeerId[]) => ids.flatMap((peerId) => membership.get(peerId)?.record ?? [])
-  const carriesMarks = catalog.carriesGrants()
   return {
     self,
     peers,
     // A reinstalled node has the same name and a new identity.
     hasAbsentNodes: others.some(({ record }) => !live.has(record.name)),
-    carriesMarks,
     holders(build, blobs) {
       const { registry, digest } = sourceOf(build)
       return recordsOf(catalog.completeHolders(registry, digest, blobs) ?? []).map(({ name }) => name)
@@ -39,14 +37,7 @@ export function clusterFacts({ catalog, membership }: PeerNetwork): ImportCluste
         ({ digest, holders }) => recordsOf(holders).map((record) => ({ node: record.name, digest })),
       )
     },
-    marked(mark) {
-      if (carriesMarks || mark.kind !== 'pinned') return recordsOf(catalog.markedPeers(catalogMark(mark)))
-      // Without this presumption, every node would take a copy.
-      const holders = holdersOf(catalog, mark.build)
-      return peers.filter(
-        ({ peerId, features = 0 }) => features & memberFeatures.imports && holders.includes(peerId),
-      )
-    },
+    marked: (mark) => recordsOf(catalog.markedPeers(catalogMark(mark))),
     isStored: (digest) => catalog.hasBlob(digest),
     isDamaged: ({ digest }) => catalog.lacksParts(digest),
   }

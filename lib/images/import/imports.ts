@@ -16,7 +16,7 @@ import { StarlingError } from '../../base/core/errors.ts'
 import { isObject } from '../../base/core/is-object.ts'
 import type { PeerRpc } from '../../base/core/messaging.ts'
 import type { AdminActions } from '../../base/core/ops-view.ts'
-import { isReachable, memberFeatures } from '../../base/core/peer.ts'
+import { isReachable } from '../../base/core/peer.ts'
 import { formatPlatform } from '../../base/core/platform.ts'
 import type { Clock, Logger, Service } from '../../base/core/ports.ts'
 import { type Problem, problemsOf } from '../../base/core/problems.ts'
@@ -151,7 +151,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     const { name, zone } = config().node
     const createdMs = current?.membership.self().record.createdMs
     const peers = (current?.membership.members() ?? []).flatMap(({ self, state, record }) =>
-      !self && isReachable(state) && (record.features ?? 0) & memberFeatures.imports ? record : [],
+      !self && isReachable(state) ? record : [],
     )
     const others = current === undefined ? [] : await surveyPeers(current.host, peers, names)
     return [{ name, zone, createdMs, ...(await describe(names)), entries: reconciler.entries() }, ...others]
@@ -213,7 +213,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
       async 'imports-list'() {
         if (network() === undefined && !isInUse()) return { imports: [] }
         const facts = await readyCluster()
-        // Only its holders know an import of version 0.6.0.
+        // Only some nodes know an entry that the ConfigMap lacks.
         const entries = mergeEntries((await survey([])).flatMap((node) => node.entries))
         const imports = (await reconciler.preview(entries, facts)).map(listed)
         return { imports: imports.sort((a, b) => (a.name < b.name ? -1 : 1)) }

@@ -57,7 +57,6 @@ export class Backlog {
     const nowMs = clock.monotonicMs()
     for (const [name, entry] of this.#waiting) {
       const { image } = entry
-      // A node announces no marks, not even to itself, while a peer's version cannot relay them.
       const isKept = local.copy(name) !== undefined || cluster.marked(buildMark(image)).length > 0
       if (isKept || !termsOf(policy(), image, clock.wallMs())) this.#waiting.delete(name)
       else if (local.isOwn(image.digest)) entry.seenMs = nowMs

@@ -341,13 +341,13 @@ export class KeepReconciler {
 
   /** Returns the time of the search's next step. */
   #search(tracked: Tracked, image: KeptImage, plan: SearchPlan, round: Round): number {
-    const { local, isDamaged, isPrivate } = this.#options
+    const { local, isDamaged } = this.#options
     const { terms, keepers, memory, standing, isRunning } = plan
     const { cluster, nowMs, wallMs, requests } = round
     const isMove = tracked.isMoving === true && standing.role === 'last'
     if (nowMs < memory.waitsUntilMs && !isMove) return memory.waitsUntilMs
     const content = contentFacts(image, local, isDamaged(image), plan.cluster)
-    const facts = { image, terms, keepers, ...content, isPrivate: isPrivate(image), cluster, wallMs }
+    const facts = { image, terms, keepers, ...content, cluster, wallMs }
     // A move that displaced a last copy could wait for the move of that one.
     const flags = {
       isRunning,

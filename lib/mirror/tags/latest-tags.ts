@@ -17,8 +17,7 @@ export function withLatestTags(
       const sides = [...byDigest]
         .map(([digest, all]) => ({ digest, holders: new Set(all.flatMap(({ holders }) => holders)).size }))
         .sort((a, b) => b.holders - a.holders)
-      // A node without peers announces no listings.
-      return sides.length === 0 ? catalog.findLatest(registry, repository) : lookupOf(sides)
+      return lookupOf(sides)
     },
   }
 }

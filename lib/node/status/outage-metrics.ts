@@ -1,5 +1,5 @@
 import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
-import { isReachable, memberFeatures } from '../../base/core/peer.ts'
+import { isReachable } from '../../base/core/peer.ts'
 import type { Metrics } from '../../base/core/ports.ts'
 import type { StatusSources } from './status-sources.ts'
 
@@ -21,12 +21,7 @@ export function outageMetrics(
     const membership = mirror.network()?.membership
     if (membership === undefined || settings.current().config.keepUsed === undefined) return false
     const own = membership.self().record.peerId
-    return !membership
-      .members()
-      .some(
-        ({ state, record: { peerId, features = 0 } }) =>
-          peerId < own && isReachable(state) && features & memberFeatures.keptCopies,
-      )
+    return !membership.members().some(({ state, record }) => record.peerId < own && isReachable(state))
   }
 
   async function count(): Promise<void> {

@@ -1,7 +1,6 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { digestToBytes } from '../../../lib/base/core/digest.ts'
 import { type KeptCopy, keptName, keptNamespace, tagNameOf } from '../../../lib/base/core/kept-image.ts'
-import { memberFeatures } from '../../../lib/base/core/peer.ts'
 import { keptStoreImage } from '../../../lib/base/core/store-view.ts'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import type { CatalogContext } from '../../../lib/cluster/catalog/context.ts'
@@ -56,7 +55,7 @@ function imageOf(index: number) {
 function clusterOf(images: readonly ReturnType<typeof imageOf>[], ownCount: number) {
   const members = Array.from({ length: nodeCount }, (_, index) => {
     const member = fakeMember(`node-${index}`, { self: index === 0 })
-    return { ...member, record: { ...member.record, features: memberFeatures.keptCopies } }
+    return member
   })
   const membership = fakeMembership(members)
   const state = createReplicaState(registry, membership.self().record.peerId, 1)

@@ -62,17 +62,6 @@ describe('the placement of kept copies', () => {
     assert.deepEqual([copiesOf(image), shortages(cluster)], [[2], []])
   })
 
-  it('reports no problem while the other nodes run 0.8.0, and uses a new node within a minute', async () => {
-    const { cluster, first, job, copiesOf } = start(1)
-    cluster.add({ isVersion080: true })
-    const image = await job(cluster.build('app:1'))
-    await cluster.pass(hourMs, minuteMs)
-    assert.deepEqual([copiesOf(image), keepProblems(first.reconciler?.state())], [[1], []])
-    cluster.add()
-    await cluster.pass(minuteMs)
-    assert.deepEqual(copiesOf(image), [2])
-  })
-
   for (const place of ['its node', 'a peer'])
     it(`copies an incomplete image within a minute of its last layer's arrival on ${place}`, async () => {
       const { cluster, first, copiesOf } = start(3)
@@ -223,11 +212,11 @@ describe('a kept copy', () => {
     const { cluster, job } = start(3)
     const [old, next] = [await job(cluster.build('app:1')), await job(cluster.build('app:1'))]
     assert.deepEqual(cluster.keptUnder(old.name), [next.digest])
-    const released = cluster.add({ isVersion080: true })
-    released.pull(cluster.build('app:1'))
+    const passive = cluster.add({ isPassive: true })
+    passive.pull(cluster.build('app:1'))
     await cluster.pass(4000)
     assert.deepEqual(cluster.keptUnder(old.name), [])
-    released.collect()
+    passive.collect()
     await cluster.pass(10_000)
     assert.deepEqual(cluster.keptUnder(old.name), [next.digest])
     await job(old)

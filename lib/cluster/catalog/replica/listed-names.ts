@@ -13,7 +13,7 @@ export const grantTags: Readonly<Record<Exclude<GrantKind, 'built'>, string>> = 
   presumed: '_starling.presumed-import',
 }
 
-/** A build has both import tags. Version 0.6.0 takes that for a confirmed import, whereas it would list a new tag as an image. */
+/** A build has both import tags. A peer would list a new reserved tag as an image. */
 export function tagsOfGrant(kind: GrantKind): string[] {
   return kind === 'built' ? [grantTags.confirmed, grantTags.presumed] : [grantTags[kind]]
 }

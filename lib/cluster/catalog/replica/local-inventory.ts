@@ -43,7 +43,7 @@ export type ElementsByText = Map<string, Digest | TagPair>
 export class LocalInventory {
   readonly grants = new OwnGrants()
   /** A node reads its own marks from its replica, so it needs them even if it never has a peer. */
-  readonly marks = new OwnGrants({ isOffered: true })
+  readonly marks = new OwnGrants()
   readonly tagNotes = new OwnGrants()
   readonly #filter: OfferFilter
   readonly #isWithheld: (digest: Digest) => boolean
@@ -59,7 +59,6 @@ export class LocalInventory {
   readonly #offeredIn = new Map<Digest, readonly string[]>()
   #touched: ElementsByText = new Map()
   #heard = false
-  #offersListings = false
 
   /** `isWithheld` is true for damaged blobs, which are not offered. */
   constructor(filter: OfferFilter, isWithheld: (digest: Digest) => boolean = () => false) {
@@ -159,22 +158,7 @@ export class LocalInventory {
     if (this.marks.offers(registry, element) || this.tagNotes.offers(registry, element)) return true
     if (isGrantTag(element.tag))
       return this.grants.offers(registry, element) && this.#isShown(registry, element)
-    return this.#offersListings && this.#isListed(registry, element)
-  }
-
-  /** Starts or stops offering the pairs with a reserved tag. Returns the elements whose offer may have changed. */
-  offerListings(isOffered: boolean): ElementsByText {
-    if (isOffered === this.#offersListings) return new Map()
-    this.#offersListings = isOffered
-    const listings = [...this.#images.values()].flatMap(({ listing }) => listing ?? [])
-    return new Map(listings.map((listing) => [pairText(listing), listing]))
-  }
-
-  /** This node's pairs with a reserved tag, whether or not they are offered to peers. */
-  listings(registry: string): TagPair[] {
-    return this.#byRegistry
-      .of(registry)
-      .flatMap(({ listing }) => (listing !== undefined && this.#isListed(registry, listing) ? [listing] : []))
+    return this.#isListed(registry, element)
   }
 
   /** A grant must not reveal the name of an excluded image. */

@@ -132,17 +132,11 @@ export function liveRepositories(state: ReplicaState): string[] {
 /**
  * Yields every pair that a live node announces, sorted by `repository:tag@digest`. A repository's pairs with a reserved
  * tag come last, and only if no other pair names the same image.
- * @param own this node's pairs with a reserved tag, which it may not be announcing
  * @param included a node whose pairs count even if it is down
  */
-export function* livePairs(
-  state: ReplicaState,
-  own: readonly TagPair[] = [],
-  included?: PeerId,
-): Generator<TagPair> {
+export function* livePairs(state: ReplicaState, included?: PeerId): Generator<TagPair> {
   const lost = lostIds(state, 'tags')
   if (included !== undefined) for (const id of state.origins.get(included)?.sets.tags ?? []) lost.delete(id)
-  const ownOf = Map.groupBy(own, ({ repository }) => repository)
   const announced = (repository: string, tag: string): TagPair[] => {
     const sides: TagPair[] = []
     for (const id of state.tags.named(repository, tag)) {
@@ -150,7 +144,7 @@ export function* livePairs(
     }
     return sides
   }
-  for (const repository of sortedBefore(new Set([...state.tags.repositories(), ...ownOf.keys()]), ':')) {
+  for (const repository of sortedBefore(state.tags.repositories(), ':')) {
     const named = new Set<Digest>()
     for (const tag of sortedBefore(state.tags.tagsOf(repository), '@')) {
       if (isReserved(tag)) continue
@@ -164,9 +158,8 @@ export function* livePairs(
       [reservedTags.latest, latest],
       [reservedTags.digest, named],
     ] as const) {
-      const pairs = [...announced(repository, tag), ...(ownOf.get(repository) ?? [])]
-      for (const pair of pairs.sort(byDigest)) {
-        if (pair.tag !== tag || seen.has(pair.digest)) continue
+      for (const pair of announced(repository, tag).sort(byDigest)) {
+        if (seen.has(pair.digest)) continue
         seen.add(pair.digest)
         named.add(pair.digest)
         yield pair

@@ -11,17 +11,8 @@ export class OwnGrants {
   readonly #byGroup = new Map<string, readonly OwnPair[]>()
   /** Several groups may have equal pairs. */
   readonly #byDigest = new MultiMap<Digest, OwnPair>()
-  #isOffered: boolean
 
-  constructor({ isOffered } = { isOffered: false }) {
-    this.#isOffered = isOffered
-  }
-
-  offers(registry: string, pair: TagPair): boolean {
-    return this.#isOffered && this.#has(registry, pair)
-  }
-
-  #has(registry: string, { repository, tag, digest }: TagPair): boolean {
+  offers(registry: string, { repository, tag, digest }: TagPair): boolean {
     return this.of(digest).some(
       (one) => one.registry === registry && one.repository === repository && one.tag === tag,
     )
@@ -41,18 +32,12 @@ export class OwnGrants {
     const pairs = grants.flatMap(({ registry, repository, digest, kind }) =>
       tagsOfGrant(kind).map((tag) => ({ registry, repository, tag, digest })),
     )
-    const isMissing = (pair: OwnPair) => !this.#has(pair.registry, pair)
+    const isMissing = (pair: OwnPair) => !this.offers(pair.registry, pair)
     const added = pairs.filter(isMissing)
     for (const pair of before) this.#byDigest.remove(pair.digest, pair)
     for (const pair of pairs) this.#byDigest.add(pair.digest, pair)
     if (pairs.length === 0) this.#byGroup.delete(group)
     else this.#byGroup.set(group, pairs)
     return [...before.filter(isMissing), ...added]
-  }
-
-  offer(isOffered: boolean): TagPair[] {
-    const changed = isOffered === this.#isOffered ? [] : this.all()
-    this.#isOffered = isOffered
-    return changed
   }
 }

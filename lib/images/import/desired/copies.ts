@@ -19,8 +19,6 @@ export interface ImportCluster {
   readonly peers: readonly ImportNode[]
   /** Some member is down, and may return with its copies. */
   readonly hasAbsentNodes: boolean
-  /** False while a member's version prevents all marks. Any copy of a peer then counts as pinned. */
-  readonly carriesMarks: boolean
   /** The names of the live nodes that have all of these blobs of a build. */
   holders(build: Pick<Build, 'name' | 'via' | 'digest'>, blobs: readonly Digest[]): readonly string[]
   /** The names of the live nodes that have a tag, with its target there. */

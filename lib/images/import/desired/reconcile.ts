@@ -250,7 +250,7 @@ function planBuild(
     announce('keeps')
     // Builds with the same index share one pin.
     const isShared = builds.some((other) => other !== build && other.digest === build.digest)
-    const isSurplus = lacking < 0 && !(isEverywhere && isNative) && !isShared && cluster.carriesMarks
+    const isSurplus = lacking < 0 && !(isEverywhere && isNative) && !isShared
     const isOldest = oldestAmong(haveAges(pinned) ? pinned : [])
     // The first node of the order is first in every view, so differing views cannot release all pins.
     const isLast =

@@ -7,7 +7,7 @@ import type { BlobName } from '../../../base/core/lookup.ts'
 import type { MemberRecord } from '../../../base/core/peer.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 
-export type KeepNode = Pick<MemberRecord, 'peerId' | 'name' | 'zone' | 'createdMs' | 'features'>
+export type KeepNode = Pick<MemberRecord, 'peerId' | 'name' | 'zone' | 'createdMs'>
 
 export interface KeepCluster {
   readonly self: KeepNode

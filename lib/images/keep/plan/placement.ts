@@ -7,7 +7,6 @@ import { hash } from 'node:crypto'
 import { backoffMs } from '../../../base/core/backoff.ts'
 import type { StoredBlob } from '../../../base/core/image-writer.ts'
 import type { KeptImage, Shortage } from '../../../base/core/kept-image.ts'
-import { memberFeatures } from '../../../base/core/peer.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import { longLivedAmong } from '../../copies/plan/long-lived.ts'
 import type { KeepCluster, KeepNode } from './cluster.ts'
@@ -36,7 +35,6 @@ export interface PlacementFacts {
   readonly blobs: readonly StoredBlob[] | undefined
   /** Set without `blobs`. It grows when a blob arrives on this node, or on its first node of the cluster. */
   readonly sources?: number
-  readonly isPrivate: boolean
   readonly cluster: KeepCluster
   readonly wallMs: number
 }
@@ -69,15 +67,7 @@ export function keeperOrder(keepers: readonly KeepNode[]): KeepNode[] {
 }
 
 /** The nodes that could take the next copy, the best first. */
-export function candidatesFor({
-  image,
-  terms,
-  keepers,
-  blobs,
-  isPrivate,
-  cluster,
-  wallMs,
-}: PlacementFacts): KeepNode[] {
+export function candidatesFor({ image, terms, keepers, blobs, cluster, wallMs }: PlacementFacts): KeepNode[] {
   // A peer uses its own data for any blob that the manifest lists, so only a node that has them all may send the image.
   if (blobs === undefined) return [cluster.self]
   const holdersOf = (some: readonly StoredBlob[]) =>
@@ -91,10 +81,7 @@ export function candidatesFor({
   const partial = holdersOf([blobs.reduce((a, b) => (b.sizeBytes > a.sizeBytes ? b : a))])
   const all = cluster.nodes(image.registry)
   const holderZones = new Set(all.flatMap(({ peerId, zone }) => (complete.has(peerId) ? zone : [])))
-  // Version 0.9.0 would expose a private copy to its pods.
-  const mayKeep = ({ peerId, features = 0 }: KeepNode) =>
-    !isPrivate || complete.has(peerId) || (features & memberFeatures.maskedCopies) !== 0
-  const eligible = all.filter((node) => mayKeep(node) && (terms.crossZones || holderZones.has(node.zone)))
+  const eligible = all.filter(({ zone }) => terms.crossZones || holderZones.has(zone))
   const isLongLived = longLivedAmong(eligible, wallMs)
   const needsLongLived = !keepers.some(isLongLived)
   const isLast = keepers.length + 1 >= terms.copies

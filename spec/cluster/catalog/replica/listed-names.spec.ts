@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type CatalogService, nameOfImage } from '../../../../lib/base/core/cluster.ts'
-import { memberFeatures } from '../../../../lib/base/core/peer.ts'
 import { OfferFilter } from '../../../../lib/base/core/reference.ts'
 import { encodeDelta } from '../../../../lib/cluster/catalog/replica/delta.ts'
 import { drainView } from '../../../../lib/node/status/drain-view.ts'
@@ -16,7 +15,7 @@ const filter = new OfferFilter({ excluded: [/\/secret:/, /:nightly$/] })
 const at = (repository: string, target: string) => `${registry}/${repository}@${digestOf(target)}`
 const namesOn = (catalog: CatalogService) => catalog.allTags().map(nameOfImage)
 
-/** Two connected catalogs of the current version. */
+/** Two connected catalogs. */
 async function startPair() {
   const identities = [makeIdentity(), makeIdentity()] as const
   const nodes = identities.map((identity) => makeNode({ ...identity, filter })) as [CatalogNode, CatalogNode]
@@ -25,7 +24,7 @@ async function startPair() {
     return { ...member, record: { ...member.record, peerId } }
   })
   for (const [index, { catalog }] of nodes.entries()) {
-    catalog.setOriginState(identities[1 - index]!.peerId, 'live', [registry], memberFeatures.listedNames)
+    catalog.setOriginState(identities[1 - index]!.peerId, 'live', [registry])
     await catalog.start()
   }
   const [{ catalog }, other] = nodes
@@ -84,16 +83,20 @@ describe('images that are named by digest or as latest', () => {
     await pair.expectNames([`${registry}/open:latest`])
   })
 
-  it('are withdrawn while a member of an older version is known', async () => {
-    await using pair = await startPair()
-    const { peerId } = makeIdentity()
-    await store(pair.other, { [at('app', 'a')]: 'a' })
-    await pair.expectNames([at('app', 'a')])
-    pair.other.setOriginState(peerId, 'live', [registry])
-    await pair.expectNames([])
-    assert.deepEqual(namesOn(pair.other), [at('app', 'a')])
-    pair.other.setOriginState(peerId, 'removed')
-    await pair.expectNames([at('app', 'a')])
+  it('are listed on a node without peers', async (t) => {
+    const { catalog } = makeNode({ ...makeIdentity(), filter })
+    await catalog.start()
+    t.after(() => catalog.stop())
+    await store(catalog, { [`${registry}/app:latest`]: 'a', [at('app', 'b')]: 'b' })
+    await eventually(() => namesOn(catalog).length > 0)
+    assert.deepEqual(namesOn(catalog), [`${registry}/app:latest`, at('app', 'b')])
+    assert.deepEqual(catalog.findLatest(registry, 'app'), {
+      state: 'agreed',
+      digest: digestOf('a'),
+      holders: 1,
+    })
+    assert.equal(catalog.tagHolders(registry, 'app', 'latest')[0]?.digest, digestOf('a'))
+    assert.deepEqual(catalog.builds(registry, 'app').toSorted(), [digestOf('a'), digestOf('b')].sort())
   })
 
   it('are copied before a drain, without a latest on which nodes differ', async () => {

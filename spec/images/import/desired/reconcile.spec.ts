@@ -33,7 +33,6 @@ function unpinned(...onPeer: readonly Build[]): Build[] {
       self: { name: 'a', zone: '' },
       peers: [peer],
       hasAbsentNodes: false,
-      carriesMarks: true,
       holders: () => [],
       tagged: () => [],
       marked: ({ kind, build }) => (kind === 'pinned' && onPeer.includes(build) ? [peer] : []),

@@ -13,7 +13,6 @@ import { SimulatedCluster } from './simulated-cluster.ts'
 import type { SimulatedNode } from './simulated-node.ts'
 
 const names = ['r.test/app:1', 'r.test/app:latest', 'r.test/web:1']
-const legacyName = 'r.test/legacy:latest'
 /** Covers the longest retry, and then the release of surplus copies. */
 const settleMs = 700_000
 /** Every node has read the ConfigMap again by then. */
@@ -40,34 +39,14 @@ export async function runHistory(seed: number): Promise<void> {
   /** The tags that another tool has pinned. */
   const foreign = new Map(cluster.nodes.map((node) => [node, new Set<string>()]))
   const backups: (readonly Entry[])[] = [[]]
-  /** The target of the legacy name on the holders that version 0.6.0 chose. */
-  const legacyTags = new Map<SimulatedNode, Digest | undefined>()
-
-  if (rng.next() < 0.3) {
-    const [first] = cluster.nodes as [SimulatedNode]
-    const others = cluster.nodes.slice(1).filter(({ platform }) => platform === first.platform)
-    for (const node of cluster.nodes) {
-      node.stop()
-      node.isLegacy = true
-    }
-    cluster.importAsLegacy([first, ...others.slice(0, 1)], legacyName)
-    const hasMoved = rng.next() < 0.5
-    for (const node of [first, ...others.slice(0, 1)]) {
-      if (hasMoved) cluster.pull(node, legacyName)
-      legacyTags.set(node, node.store.images.get(legacyName)?.target)
-    }
-  }
 
   function forget(node: SimulatedNode): void {
     for (const digest of pinned) if (node.store.isPinned(digest)) pinned.delete(digest)
     runnable.get(node)?.clear()
     foreign.get(node)?.clear()
-    legacyTags.delete(node)
   }
 
   function assertNothingLost(): void {
-    for (const [{ store }, digest] of legacyTags)
-      assert.equal(store.images.get(legacyName)?.target ?? digest, digest, 'the upgrade moved a tag')
     for (const [{ store }, tags] of foreign)
       for (const name of tags)
         assert.ok(store.images.get(name)?.labels[imageLabels.pinned], `${name} lost another tool's pin`)
@@ -172,7 +151,7 @@ export async function runHistory(seed: number): Promise<void> {
   // A node that stays down has vanished.
   for (const node of cluster.nodes) {
     node.side = 0
-    if (rng.next() < 0.7 || node.isLegacy) cluster.start(node)
+    if (rng.next() < 0.7) cluster.start(node)
   }
   await cluster.run(settleMs, assertNothingLost)
   assert.ok(!cluster.copies.some(({ exceedsLimit }) => exceedsLimit), 'a full disk took an extra copy')

@@ -63,14 +63,12 @@ export class SimulatedCluster {
   }
 
   live(side = 0): SimulatedNode[] {
-    return this.nodes.filter((node) => (node.reconciler !== undefined || node.isLegacy) && node.side === side)
+    return this.nodes.filter((node) => node.reconciler !== undefined && node.side === side)
   }
 
-  /** Starts a node, or upgrades it. */
   start(node: SimulatedNode): void {
     if (node.reconciler !== undefined) return
     const { store, platform } = node
-    node.isLegacy = false
     node.reconciler = new ImportReconciler({
       platform,
       log,
@@ -109,7 +107,6 @@ export class SimulatedCluster {
       self,
       peers,
       hasAbsentNodes: live.length < this.nodes.length + this.#replaced,
-      carriesMarks: true,
       holders: (_, digests) =>
         live.flatMap((node) =>
           digests.every((one) => (node === self ? node.store : node.announced).blobs.has(one))

@@ -13,14 +13,12 @@ export class SimulatedNode {
   name: string
   readonly zone: string
   readonly architecture: string
-  /** Undefined up to version 0.8.0. */
+  /** Undefined if the member record has no space for it. */
   createdMs: number | undefined
   store = new MemoryStore()
   saved = nothingSaved
-  /** Undefined while the node is down, or runs version 0.6.0. */
+  /** Undefined while the node is down. */
   reconciler: ImportReconciler | undefined
-  /** The node runs version 0.6.0, which serves blobs but knows neither entries nor marks. */
-  isLegacy = false
   diskState: DiskState = 'ample'
   /** Nodes reach only their own side. The operator is on side 0. */
   side = 0
@@ -52,7 +50,6 @@ export class SimulatedNode {
   stop(): void {
     void this.reconciler?.stop()
     this.reconciler = undefined
-    this.isLegacy = false
     this.marks = new Set()
   }
 

@@ -1,25 +1,20 @@
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
-import { before, describe, it } from 'node:test'
+import { it } from 'node:test'
 import { seededRng, simulationSeed } from '../../../sim/random.ts'
-import { release090, releasedSource, skipWithoutReleased } from '../../../support/released.ts'
 import { dayMs, minuteMs, SimulatedCluster } from './simulated-cluster.ts'
-import type { KeepCode, SimulatedImage } from './simulated-node.ts'
+import type { SimulatedImage } from './simulated-node.ts'
 
 const runs = Number(process.env.STARLING_SIM_RUNS ?? 4)
 
 /** Three images fit on each of four nodes, so the budgets are soon full. */
-async function runHistory(seed: number, released: KeepCode | undefined): Promise<void> {
+async function runHistory(seed: number): Promise<void> {
   const rng = seededRng(seed)
   const below = (limit: number) => Math.floor(rng.next() * limit)
   const pick = <T>(items: readonly T[]) => items[below(items.length)] as T
   const cluster = new SimulatedCluster()
   const nodes = Array.from({ length: 4 }, () => cluster.add({ ageMs: below(9) * dayMs }))
-  const old = released && cluster.add({ ageMs: below(9) * dayMs, released })
   const services = [cluster.build('app0:prod', 30), cluster.build('app1:prod', 30)]
   const kept = new Set<SimulatedImage>()
-  /** Version 0.9.0 may silently release any copy that it has. */
-  const atItsMercy = new Set<SimulatedImage>()
 
   /** Returns the images that have lost their last copy meanwhile, on any live or stopped node. */
   async function pass(durationMs: number, stepMs = 4000): Promise<SimulatedImage[]> {
@@ -31,8 +26,7 @@ async function runHistory(seed: number, released: KeepCode | undefined): Promise
           copies.values().some(({ copy }) => copy.digest === image.digest),
         )
         if (keepers.length > 0) kept.add(image)
-        else if (kept.delete(image) && !atItsMercy.has(image)) lost.push(image)
-        atItsMercy[old && keepers.includes(old) ? 'add' : 'delete'](image)
+        else if (kept.delete(image)) lost.push(image)
       }
     }
     for (const { name, digest } of lost)
@@ -107,36 +101,11 @@ async function runHistory(seed: number, released: KeepCode | undefined): Promise
   for (let step = 0; step < 8; step++) {
     await pick([job, job, restart, partition, pressure, largePull])()
     await losesNoService(80 * minuteMs, 20_000)
-    for (const image of old ? [] : services)
-      assert.equal(cluster.keepers(image).length, 2, `${image.name} lacks a copy`)
+    for (const image of services) assert.equal(cluster.keepers(image).length, 2, `${image.name} lacks a copy`)
   }
 }
 
-async function runHistories(released?: KeepCode): Promise<void> {
+it('with full budgets, restarts, partitions and disk pressure lose no last copy, and any other loss is reported', async () => {
   for (let seed = simulationSeed(1); seed < simulationSeed(1) + runs; seed++)
-    await runHistory(seed, released).catch((cause) => Promise.reject(new Error(`seed ${seed}`, { cause })))
-}
-
-it('with full budgets, restarts, partitions and disk pressure lose no last copy, and any other loss is reported', () =>
-  runHistories())
-
-describe('beside a node of 0.9.0', { skip: skipWithoutReleased(release090) }, () => {
-  let released: KeepCode
-  before(async () => {
-    await using source = await releasedSource(release090)
-    const load = (file: string) => import(join(source.path, 'lib/keep', file))
-    released = { ...(await load('reconciler.ts')), ...(await load('plan/local-images.ts')) }
-  })
-
-  it('the other nodes lose no last copy either', () => runHistories(released))
-
-  it('only a public image is sent to it', async () => {
-    for (const isPrivate of [false, true]) {
-      const cluster = Object.assign(new SimulatedCluster(), { isPrivate })
-      const old = cluster.add({ released })
-      cluster.add().run(cluster.build('app:1'))
-      await cluster.pass(minuteMs)
-      assert.equal(old.copies.size, isPrivate ? 0 : 1)
-    }
-  })
+    await runHistory(seed).catch((cause) => Promise.reject(new Error(`seed ${seed}`, { cause })))
 })

@@ -13,10 +13,10 @@ async function runHistory(seed: number, isTight: boolean): Promise<void> {
   const below = (limit: number) => Math.floor(rng.next() * limit)
   const pick = <T>(items: readonly T[]) => items[below(items.length)] as T
   const cluster = new SimulatedCluster()
-  for (let index = 0; index < 5; index++) cluster.add({ ageMs: below(9) * dayMs, isVersion080: index === 0 })
+  for (let index = 0; index < 5; index++) cluster.add({ ageMs: below(9) * dayMs, isPassive: index === 0 })
   const used = new Set<SimulatedImage>()
   const newest = new Map<string, SimulatedImage>()
-  const current = () => cluster.live().filter(({ isVersion080 }) => !isVersion080)
+  const current = () => cluster.live().filter(({ isPassive }) => !isPassive)
 
   function run(): void {
     const target = `app${below(4)}:${below(2)}`
@@ -25,7 +25,7 @@ async function runHistory(seed: number, isTight: boolean): Promise<void> {
     newest.set(target, image)
     node.run(image)
     if (below(2) === 0) node.drain()
-    if (!node.isVersion080) used.add(image)
+    if (!node.isPassive) used.add(image)
   }
   function collect(): void {
     const node = pick(cluster.live())

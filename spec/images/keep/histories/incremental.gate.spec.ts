@@ -27,7 +27,7 @@ async function* history(seed: number, plansCompletely: boolean) {
   // Requests arrive after all plans of a step, however many images those cover.
   const cluster = Object.assign(new SimulatedCluster(), { plansCompletely, deliver: () => setImmediate() })
   for (let index = 0; index < 4; index++)
-    cluster.add({ ageMs: below(9) * dayMs, isVersion080: index === 0 && seed % 2 === 0 })
+    cluster.add({ ageMs: below(9) * dayMs, isPassive: index === 0 && seed % 2 === 0 })
   const build = () => cluster.build(`app${below(4)}:${below(2)}`, 1 + below(40))
   const events: ((node: SimulatedNode) => unknown)[] = [
     (node) => node.run(build()),

@@ -45,7 +45,7 @@ export class SimulatedCluster {
   /** The nodes see no announcement or failure meanwhile. */
   isGossipStalled = false
   #nowMs = 0
-  #announced: (Pick<SimulatedNode, 'record' | 'isVersion080' | 'marks' | 'stored' | 'side'> & {
+  #announced: (Pick<SimulatedNode, 'record' | 'isPassive' | 'marks' | 'stored' | 'side'> & {
     images: StoreImage[]
   })[] = []
 
@@ -108,7 +108,7 @@ export class SimulatedCluster {
     return {
       self,
       registries: () => ['r.test'],
-      nodes: () => all.flatMap(({ record, isVersion080 }) => (isVersion080 ? [] : record)),
+      nodes: () => all.flatMap(({ record, isPassive }) => (isPassive ? [] : record)),
       marked: ({ text }) =>
         all.flatMap(({ record: node, marks }) =>
           marks.filter((mark) => mark.text === text).map(({ value = 0 }) => ({ node, value })),
@@ -140,8 +140,8 @@ export class SimulatedCluster {
           images: node.images(),
         }))
         const changed = changedRepositories(before, this.#announced)
-        for (const { reconciler, losses, released } of live)
-          for (const part of [reconciler, losses]) part?.clusterChanged(released ? undefined : changed)
+        for (const { reconciler, losses } of live)
+          for (const part of [reconciler, losses]) part?.clusterChanged(changed)
       }
       for (const node of live)
         if (this.#nowMs % (10 * minuteMs) < stepMs || this.#nowMs >= node.listsAtMs) node.reportUse()

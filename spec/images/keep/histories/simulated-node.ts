@@ -4,7 +4,6 @@ import type { StoreBlob, StoreImage } from '../../../../lib/base/core/content-st
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { kubeletDiskPercent } from '../../../../lib/base/core/disk-space.ts'
 import { type KeptCopy, keptName, keptNamespace, tagNameOf } from '../../../../lib/base/core/kept-image.ts'
-import { memberFeatures } from '../../../../lib/base/core/peer.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
 import { parseReference } from '../../../../lib/base/core/reference.ts'
 import { keptStoreImage, StoreView } from '../../../../lib/base/core/store-view.ts'
@@ -45,25 +44,17 @@ export interface Surroundings {
   viewOf(node: SimulatedNode): KeepCluster
 }
 
-/** The classes of one version. */
-export interface KeepCode {
-  readonly LocalImages: typeof LocalImages
-  readonly KeepReconciler: typeof KeepReconciler
-}
-
 export interface NodeOptions {
   readonly zone?: string
   readonly ageMs?: number
-  /** It shares its images, but knows no kept copies. */
-  readonly isVersion080?: boolean
-  /** The code of 0.9.0. */
-  readonly released?: KeepCode | undefined
+  /** It shares its images, but takes no part in keeping them. */
+  readonly isPassive?: boolean
 }
 
 /** A machine with containerd, a kubelet and the real reconciler. */
 export class SimulatedNode {
   readonly record
-  readonly isVersion080: boolean
+  readonly isPassive: boolean
   readonly names = new Map<string, StoreImage>()
   readonly copies = new Map<string, { copy: KeptCopy; tags: readonly string[] }>()
   /** The start of each running image's container. */
@@ -85,7 +76,6 @@ export class SimulatedNode {
   isKubeletLate = false
   losses: Losses | undefined
   savedLosses: readonly Loss[] = []
-  readonly released: KeepCode | undefined
   useMarks: readonly CatalogMark[] = []
   reconciler: KeepReconciler | undefined
   marks: readonly CatalogMark[] = []
@@ -95,10 +85,8 @@ export class SimulatedNode {
 
   constructor(cluster: Surroundings, name: string, { zone = '', ageMs = 0, ...more }: NodeOptions) {
     this.#cluster = cluster
-    this.isVersion080 = more.isVersion080 === true
-    this.released = more.released
-    const features = more.released ? 0 : memberFeatures.maskedCopies
-    this.record = { peerId: name as PeerId, name, zone, features, createdMs: cluster.clock.wallMs() - ageMs }
+    this.isPassive = more.isPassive === true
+    this.record = { peerId: name as PeerId, name, zone, createdMs: cluster.clock.wallMs() - ageMs }
   }
 
   images(): StoreImage[] {
@@ -134,7 +122,7 @@ export class SimulatedNode {
     this.stored = new Map(this.#blobsOf(images).map((blob) => [blob.digest, blob]))
     for (const digest of this.discarded) this.stored.delete(digest)
     const snapshot = { type: 'snapshot', images, blobs: [...this.stored.values()] } as const
-    const before = this.released ? undefined : this.#reported
+    const before = this.#reported
     this.#reported = new StoreView()
     this.#reported.apply(snapshot)
     for (const change of before ? storeChanges(before, this.#reported) : [snapshot])
@@ -215,15 +203,14 @@ export class SimulatedNode {
 
   start(): void {
     const cluster = this.#cluster
-    const code = this.released ?? { LocalImages, KeepReconciler }
-    const local = new code.LocalImages()
+    const local = new LocalImages()
     const announced = new Map<string, readonly CatalogMark[]>()
     this.#reported = undefined
     this.listsAtMs = cluster.clock.monotonicMs() + this.listingDelayMs
     this.useMarks = []
     this.isUp = true
     this.marks = []
-    if (!this.isVersion080) {
+    if (!this.isPassive) {
       const losses = new Losses({
         clock: cluster.clock,
         log: quiet,
@@ -242,7 +229,7 @@ export class SimulatedNode {
         },
       })
       this.losses = losses
-      this.reconciler = new code.KeepReconciler({
+      this.reconciler = new KeepReconciler({
         onLoss: (copy, cause) => losses.released(copy, cause),
         isPrivate: () => cluster.isPrivate,
         isRegistryUp: async () => cluster.isRegistryUp,
