@@ -13,7 +13,7 @@ export interface ImportRecord {
   readonly importedMs: number
   /** Empty if the image runs anywhere. */
   readonly platforms: readonly string[]
-  /** Absent in a record that 0.6.0 has stored, like the entry's other fields. */
+  /** Absent until lib/images/import/cluster/migrate-pins.ts has converted the record. */
   readonly sizeBytes?: number
   /** Both lists are always empty. They are written because 0.14.0 rejects a record without them after a rollback. */
   readonly holders: readonly string[]

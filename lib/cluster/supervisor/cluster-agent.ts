@@ -209,14 +209,14 @@ export async function openClusterAgent(options: ClusterAgentOptions): Promise<Cl
     // After a failure, omit `seen` so that the server responds immediately and recovery is detected.
     const seen = applied === undefined || problem !== undefined ? {} : { seen: cache.revision }
     const query = { ...seen, ...(applied !== undefined && { applied }) }
-    const { view, ...answer } = await connection.watch(query, stopping.signal)
+    const answer = await connection.watch(query, stopping.signal)
     metrics.count('starling_cluster_watches_total', { outcome: 'answered' })
-    if (view === undefined) {
+    if (answer.view === undefined) {
       if (answer.peers.length > 0) cache = { ...cache, peers: answer.peers }
       return
     }
-    await updates.run(() => applyUpdate({ ...answer, view }))
-    if (isSignedByActiveCas(joined.current(), view)) return
+    await updates.run(() => applyUpdate(answer))
+    if (isSignedByActiveCas(joined.current(), answer.view)) return
     // Add jitter, because all nodes learn of a new CA at the same time.
     await pause(rng.next() * signerJitterMs, stopping.signal)
     await renew()

@@ -102,7 +102,10 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     log,
     announce: (marks) => network()?.catalog.setMarks(marks.map(catalogMark), 'imports'),
     save: (state) => file.save(() => state),
-    list: async () => (await operations()).listLocal(config()),
+    list: async () =>
+      (await operations()).listLocal(config(), (name) =>
+        reconciler.entries().some((entry) => entry.name === name),
+      ),
     async apply(change, signal, onProgress) {
       await (await operations()).applyChange(change, { config: config(), disk, signal, onProgress })
       if (change.type === 'pin') await confirmIntact(change.build, signal)

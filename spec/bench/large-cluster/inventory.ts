@@ -83,8 +83,6 @@ export class Inventory {
 /** It has only a node's statements about itself. */
 function emptyInventory(): LocalInventory {
   const local = new LocalInventory(new OfferFilter())
-  local.offerListings(true)
-  for (const grants of [local.marks, local.tagNotes, local.grants]) grants.offer(true)
   local.marks.replace([markGrant(reportingMark(registry))], 'use')
   new Statements({
     setMarks: (marks, group) => void local.marks.replace(marks.map(markGrant), group),

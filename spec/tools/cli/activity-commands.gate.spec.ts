@@ -123,7 +123,7 @@ describe('recent pulls', () => {
           parts: 1,
           missed: 1,
           reason: 'again',
-          reasonCode: null,
+          reasonCode: 'no-holder',
           tagReason: null,
         },
         {

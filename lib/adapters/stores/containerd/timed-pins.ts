@@ -3,7 +3,7 @@
  * touches. CRI reports an image as pinned if any of its records is, so these pins are independent of an operator's.
  */
 
-import { type Digest, digestHex } from '../../../base/core/digest.ts'
+import { type Digest, digestHex, isDigest } from '../../../base/core/digest.ts'
 import { imageLabels } from '../../../base/core/image-labels.ts'
 import type { Labels } from '../../../base/core/image-writer.ts'
 import type { ContainerdClient } from './client.ts'
@@ -40,28 +40,32 @@ export async function syncPins(
   state: 'active' | 'suspended',
 ): Promise<number | undefined> {
   let nextMs: number | undefined
-  for (const image of await client.images(criNamespace, `labels."${imageLabels.pinnedUntil}"`)) {
+  for (const image of await listPins(client)) {
     const expiryMs = expiryOf(image)
-    if (imageLabels.ownPin in image.labels) {
-      // Earlier releases pinned the tag itself. An import has since taken over this pin.
-      await labelName(client, criNamespace, image, {
-        [imageLabels.pinnedUntil]: '',
-        [imageLabels.ownPin]: 'true',
-      })
-    } else if (expiryMs > nowMs) {
+    if (expiryMs > nowMs) {
       nextMs = Math.min(nextMs ?? expiryMs, expiryMs)
       const pinned = state === 'active' ? 'pinned' : ''
       if ((image.labels[imageLabels.pinned] ?? '') !== pinned)
         await labelName(client, criNamespace, image, { [imageLabels.pinned]: pinned })
-    } else if (image.name.startsWith(recordPrefix)) {
-      await deleteName(client, criNamespace, image.name)
-    } else
-      await labelName(client, criNamespace, image, {
-        [imageLabels.pinnedUntil]: '',
-        [imageLabels.pinned]: '',
-      })
+    } else await deleteName(client, criNamespace, image.name)
   }
   return nextMs
+}
+
+/** Early releases pinned an image's own names, so the first listing moves those pins to records. */
+async function listPins(client: ContainerdClient): Promise<readonly ImageMessage[]> {
+  const list = () => client.images(criNamespace, `labels."${imageLabels.pinnedUntil}"`)
+  const pins = await list()
+  const named = pins.filter(({ name }) => !name.startsWith(recordPrefix))
+  for (const image of named) {
+    const digest = image.target?.digest ?? ''
+    if (isDigest(digest)) await pinImage(client, digest, image, expiryOf(image))
+    // An import may have taken over the pin of the name.
+    const pin =
+      imageLabels.ownPin in image.labels ? { [imageLabels.ownPin]: 'true' } : { [imageLabels.pinned]: '' }
+    await labelName(client, criNamespace, image, { ...pin, [imageLabels.pinnedUntil]: '' })
+  }
+  return named.length === 0 ? pins : list()
 }
 
 /** Ends all pins, as if they had expired. */

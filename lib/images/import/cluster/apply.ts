@@ -10,7 +10,11 @@ import { withWriter } from '../../copies/writer.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
 import { removeImage } from '../remove.ts'
 import { runJob } from '../run-job.ts'
-import { completeTarget, detachBuild, listImports, storeBuild, unpinBuild } from './pins.ts'
+import { migratePins, needsMigration } from './migrate-pins.ts'
+import { completeTarget, importsIn, storeBuild, unpinBuild } from './pins.ts'
+
+/** The node's stop waits for a listing, and the next step repeats one that has failed. */
+const lockTimeoutMs = 5_000
 
 export interface ApplyOptions {
   readonly config: NodeConfig
@@ -19,8 +23,19 @@ export interface ApplyOptions {
   readonly onProgress: (progress: ImportProgress) => void
 }
 
-export function listLocal({ store }: NodeConfig): Promise<LocalImports> {
-  return withWriter(store, (writer) => listImports(writer, hostPlatform()))
+/** @param isDeclared whether the node has an entry for a name */
+export function listLocal(
+  { store, dataDir }: NodeConfig,
+  isDeclared: (name: string) => boolean,
+): Promise<LocalImports> {
+  return withWriter(store, async (writer) => {
+    const images = await writer.images()
+    if (!needsMigration(images)) return importsIn(images)
+    await withImportLock(dataDir, { signal: AbortSignal.timeout(lockTimeoutMs) }, () =>
+      migratePins(writer, hostPlatform(), isDeclared),
+    )
+    return importsIn(await writer.images())
+  })
 }
 
 /** Only a download needs a worker thread. */
@@ -33,7 +48,6 @@ export function applyChange(
     if (change.type === 'remove') return void (await removeImage(config, change.name, change))
     await withWriter(store, async (writer) => {
       if (change.type === 'unpin') return unpinBuild(writer, change.build)
-      if (change.type === 'detach') return detachBuild(writer, change.build, hostPlatform())
       if (await completeTarget(change, writer, hostPlatform()))
         return storeBuild(writer, change, hostPlatform())
       await runJob({ change, store, mirror: mirrorAddress(config), disk: await disk() }, onProgress, signal)

@@ -3,77 +3,50 @@
 import { imageContent } from '../../../base/archive/image-content.ts'
 import {
   type Build,
-  buildFor,
   isBuild,
   parseEntry,
   platformsOf,
   storedNamesOf,
 } from '../../../base/archive/import-entries.ts'
 import { planImages, targetOf } from '../../../base/archive/plan-images.ts'
-import type { Digest } from '../../../base/core/digest.ts'
-import { diskLimits } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { imageLabels, importedLabels, pinnedLabels } from '../../../base/core/image-labels.ts'
 import type {
   ImageTarget,
   ImageWriter,
   ImportTransaction,
+  LabelledImage,
   NewImage,
 } from '../../../base/core/image-writer.ts'
 import { type ImportRecord, pluginSource } from '../../../base/core/import-record.ts'
-import { bestFor, formatPlatform, type Platform } from '../../../base/core/platform.ts'
+import { formatPlatform, type Platform } from '../../../base/core/platform.ts'
 import { canonicalName, formatReference, parseReference } from '../../../base/core/reference.ts'
 import { inTransaction } from '../../copies/writer.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
 import { platformFor } from '../desired/space.ts'
 import { nameHash, recordOf } from '../name-plan.ts'
-import { unpinning } from '../plan.ts'
 import { relatedNames, releaseReplaced } from '../stored-names.ts'
-import { sizeOfContent } from './stage.ts'
 
 export type StoreBuild = Extract<Change, { isTagged: boolean }>
 type Store = Pick<ImportTransaction, 'sizeOf' | 'readSmall'>
 
-export async function listImports(writer: ImageWriter, host: Platform): Promise<LocalImports> {
-  const images = await writer.images()
+export function importsIn(images: readonly LabelledImage[]): LocalImports {
   const tags = Map.groupBy(images, ({ name }) => canonicalName(name))
-  const pins: Build[] = []
-  const legacy = new Map<Build, 'current' | 'superseded'>()
-  for (const image of images) {
-    const record = recordOf(image)
-    if (record === undefined || image.labels[imageLabels.pinned] !== 'pinned') continue
-    const digest = image.target
-    // Version 0.6.0 recorded no size.
-    const stored = record.sizeBytes === undefined ? await contentOf({ digest }, writer, host) : undefined
-    const sizeBytes = stored === undefined ? 0 : await sizeOfContent(stored, writer)
-    const pin = parseEntry({
-      sizeBytes,
-      maxDiskPercent: diskLimits().admit,
-      ...record,
-      digest,
-      revision: record.importedMs,
-    })
-    if (pin === undefined || !isBuild(pin) || image.name !== pinNames(pin)[0]) continue
-    pins.push(pin)
-    if (record.sizeBytes !== undefined) continue
-    const tagged = images.find(({ name }) => name === pin.name)?.target
-    legacy.set(pin, (await hasMoved(pin, tagged, writer, host)) ? 'superseded' : 'current')
-  }
-  return { tags, pins, legacy }
+  return { tags, pins: images.flatMap((image) => pinOf(image) ?? []) }
 }
 
-/** Whether a tag no longer gives this node's pods the build. Version 0.6.0 joined a name's platforms in a new index. */
-async function hasMoved(build: Build, tagged: Digest | undefined, store: Store, host: Platform) {
-  const isTag = parseReference(build.name).tag !== undefined
-  if (!isTag || tagged === build.digest || !buildFor([build], formatPlatform(host))) return false
-  // The kubelet deletes the tag only after it has left the pinned build.
-  if (tagged === undefined) return true
-  const idOf = async (digest: Digest) =>
-    bestFor((await contentOf({ digest }, store, host))?.images ?? [], host)?.config ?? digest
-  return (await idOf(tagged)) !== (await idOf(build.digest))
+/**
+ * The build that a name pins. Undefined for any other name, including the second pin of a `localhost` image.
+ * @param defaults replace the fields that its record lacks
+ */
+export function pinOf(image: LabelledImage, defaults: Partial<Build> = {}): Build | undefined {
+  const record = recordOf(image)
+  if (record === undefined || image.labels[imageLabels.pinned] !== 'pinned') return undefined
+  const pin = parseEntry({ ...defaults, ...record, digest: image.target, revision: record.importedMs })
+  return pin !== undefined && isBuild(pin) && image.name === pinNames(pin)[0] ? pin : undefined
 }
 
-async function contentOf({ digest }: Pick<Build, 'digest'>, store: Store, host: Platform) {
+export async function contentOf({ digest }: Pick<Build, 'digest'>, store: Store, host: Platform) {
   const target = await targetOf(digest, store)
   const content = target && (await imageContent(target, store, 'all', host).catch(() => undefined))
   return target && content && { target, ...content }
@@ -137,19 +110,8 @@ export async function storeBuild(
 export async function unpinBuild(writer: ImageWriter, build: Build): Promise<void> {
   const { name } = build
   const before = await relatedNames(writer, [name])
-  const { labels = {} } = before.find((image) => image.name === name) ?? {}
-  // Version 0.6.0 also pinned the tag.
-  if (imageLabels.ownPin in labels && labels[imageLabels.importedFrom] === pluginSource)
-    await writer.labelImage(name, unpinning(name, before))
   await writer.removeImages(pinNames(build).reverse())
   await releaseReplaced(writer, name, before)
-}
-
-/** Keeps a build pinned as an import of its digest, and leaves its tag alone. */
-export async function detachBuild(writer: ImageWriter, build: Build, host: Platform): Promise<void> {
-  const name = formatReference({ ...parseReference(build.name), tag: undefined, digest: build.digest })
-  await storeBuild(writer, { type: 'pin', build: { ...build, name }, isTagged: false, isUpdate: false }, host)
-  await unpinBuild(writer, build)
 }
 
 /** A `localhost` image has a second pin, under which later nodes can copy it. */
@@ -159,7 +121,7 @@ function pinNames({ name, digest, via }: Build): string[] {
   return via === undefined ? [own] : [own, `${via}:${nameHash(name)}@${digest}`]
 }
 
-function pinsOf(build: Build, target: ImageTarget): NewImage[] {
+export function pinsOf(build: Build, target: ImageTarget): NewImage[] {
   const { revision, digest: _, ...terms } = build
   const record: ImportRecord = { ...terms, importedMs: revision, holders: [], missed: [] }
   const labels = { ...pinnedLabels(pluginSource), [imageLabels.importRecord]: JSON.stringify(record) }

@@ -37,7 +37,7 @@ export interface SavedEntries {
   readonly entries: readonly Entry[]
   /** The names whose removal is pending. */
   readonly removing: readonly string[]
-  /** The digests of their builds. Absent before version 0.8.0. */
+  /** The digests of their builds. Absent in a file from before version 0.8.0. */
   readonly digests?: Readonly<Record<string, readonly Digest[]>>
 }
 
@@ -92,7 +92,7 @@ export class ImportReconciler {
   readonly #roles = new Map<string, CopyRole>()
   readonly #failures = new Map<string, { message: string; count: number; untilMs: number }>()
   #plan: Plan = { changes: [], inspect: [], marks: [], states: [], since: new Map() }
-  #local: LocalImports = { tags: new Map(), pins: [], legacy: new Map() }
+  #local: LocalImports = { tags: new Map(), pins: [] }
   #isListed = false
   #running: Running | undefined
   #stepping: Promise<void> | undefined
@@ -276,15 +276,12 @@ export class ImportReconciler {
     return { cluster, blobsOf, local: this.#local, platform, wallMs: clock.wallMs() }
   }
 
-  /** A pin without an entry is from version 0.6.0, or has outlasted the data directory. */
+  /** A pin without an entry was migrated, or has outlasted the data directory. */
   async #list(): Promise<void> {
     this.#isListed = true
     this.#local = await this.#options.list()
     const known = new Set(this.#entries.filter(isBuild).map(({ name, digest }) => `${name} ${digest}`))
-    const { pins, legacy } = this.#local
-    const unknown = pins.filter(
-      (pin) => !known.has(`${pin.name} ${pin.digest}`) && legacy.get(pin) !== 'superseded',
-    )
+    const unknown = this.#local.pins.filter(({ name, digest }) => !known.has(`${name} ${digest}`))
     if (unknown.length > 0 && this.#merge(unknown).length > 0) await this.#save()
   }
 
@@ -354,10 +351,9 @@ export class ImportReconciler {
     const overdue = this.#arrivals.overdue(this.#entries, this.#options.clock.monotonicMs())
     const cluster = this.#plan.since.size + overdue.length === 0 ? undefined : this.#options.cluster()
     if (cluster === undefined) return []
-    const legacy = new Set(this.#local.legacy.keys().map(({ name }) => name))
     const all = [
       ...this.progress().flatMap((state) => importProblem(state, { cluster, failure: state.failure }) ?? []),
-      ...recordProblems(overdue, { cluster, legacy, entries: this.#entries }),
+      ...recordProblems(overdue, { cluster, entries: this.#entries }),
     ]
     return [...Map.groupBy(all, ({ code }) => code).values()].flatMap((group) => group.slice(0, maxProblems))
   }

@@ -53,21 +53,16 @@ export interface RecordFacts {
   readonly cluster: Pick<ImportCluster, 'self' | 'tagged'>
   /** All entries of this node. */
   readonly entries: readonly Entry[]
-  /** The names that version 0.6.0 imported. It allowed other builds under them. */
-  readonly legacy: ReadonlySet<string>
 }
 
 /** Returns the problems of entries that the ConfigMap lacks. A node that does not know an entry cannot report that it is outdated. */
-export function recordProblems(
-  unrecorded: readonly Entry[],
-  { cluster, entries, legacy }: RecordFacts,
-): Problem[] {
+export function recordProblems(unrecorded: readonly Entry[], { cluster, entries }: RecordFacts): Problem[] {
   const names = [...new Set(unrecorded.map(({ name }) => name))].sort()
   if (names.length === 0) return []
   const builds = Map.groupBy(entries.filter(isBuild), ({ name }) => name)
   const outdated = names.flatMap((name) => {
     const digests = builds.get(name)?.map(({ digest }) => digest)
-    if (digests === undefined || legacy.has(name)) return []
+    if (digests === undefined) return []
     const nodes = cluster
       .tagged(name)
       .flatMap(({ node, digest }) => (node === cluster.self.name || digests.includes(digest) ? [] : node))

@@ -42,8 +42,6 @@ export interface LocalImports {
   /** The store's names, by their `canonicalName`. */
   readonly tags: ReadonlyMap<string, readonly { readonly name: string; readonly target: Digest }[]>
   readonly pins: readonly Build[]
-  /** The pins of version 0.6.0 among them. It let a pull move an imported tag, which has then `superseded` the import. */
-  readonly legacy: ReadonlyMap<Build, 'current' | 'superseded'>
 }
 
 /** The operator's placement of a new entry, which spares the delays. */
@@ -58,8 +56,6 @@ export type Change =
       readonly isUpdate: boolean
     }
   | { readonly type: 'unpin'; readonly build: Build }
-  /** Turns a pin into an import by digest, which defines no tag. */
-  | { readonly type: 'detach'; readonly build: Build }
   /** `digests` finds the copies that were pulled without the tag. */
   | ({ readonly type: 'remove'; readonly digests: readonly Digest[] } & Removal)
 
@@ -141,9 +137,6 @@ export function reconcile(facts: NodeFacts): Plan {
         plan.changes.push({ type: 'unpin', build: pin })
     }
   }
-  for (const [build, state] of local.legacy)
-    if (state === 'superseded' && !entries.some(({ name }) => name === build.name))
-      plan.changes.push({ type: 'detach', build })
   // A change without a download is quick, and a download may be racing against the loss of the last copy.
   const copies = new Map(plan.states.map(({ build, pinned }) => [build, pinned.length]))
   const delayOf = (change: Change) => ('isTagged' in change ? (copies.get(change.build) ?? 0) : -1)

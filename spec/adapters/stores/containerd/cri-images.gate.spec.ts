@@ -110,11 +110,15 @@ describe('the kubelet', { skip: containerdAvailable() ?? false }, () => {
       await puller.keep(parseReference(ours), digest, 5000)
       await eventually(async () => (await seen(ours)) !== undefined, { what: 'CRI sees the new name' })
       assert.equal(await puller.syncPins(3000, 'active'), 5000)
-      const legacyPin = ['io.cri-containerd.pinned=pinned', 'starling.io/pinned-until=1970-01-01T00:00:05Z']
+      const legacyPin = ['io.cri-containerd.pinned=pinned', 'starling.io/pinned-until=1970-01-01T00:00:06Z']
       await containerd.ctr('images', 'label', ours, ...legacyPin)
-      assert.equal(await puller.syncPins(4000, 'active'), 5000)
-      assert.deepEqual(await labelsOf(ours), ['pinned=pinned', 'pinned-until'])
-      assert.equal(await puller.syncPins(5000, 'active'), undefined)
+      assert.equal(await puller.syncPins(4000, 'active'), 6000)
+      assert.deepEqual(await labelsOf(`starling-pin@${digest.slice('sha256:'.length)}`), [
+        'pinned=pinned',
+        'pinned-until',
+      ])
+      assert.equal(await labelsOf(ours), null)
+      assert.equal(await puller.syncPins(6000, 'active'), undefined)
       assert.deepEqual([await labelsOf(ours), await labelsOf(theirs)], [null, ['pinned=pinned']])
       assert.doesNotMatch(await containerd.ctr('images', 'ls', '-q'), /starling-pin@/)
     } finally {

@@ -28,7 +28,7 @@ function unpinned(...onPeer: readonly Build[]): Build[] {
   const { changes } = reconcile({
     entries: [nextAmd, nextArm],
     removing: new Map(),
-    local: { tags: new Map(), pins: [old], legacy: new Map() },
+    local: { tags: new Map(), pins: [old] },
     cluster: {
       self: { name: 'a', zone: '' },
       peers: [peer],

@@ -22,31 +22,6 @@ function nodesOf(count: number, seed = first) {
   return { cluster, a, b, c }
 }
 
-it('a pin of version 0.6.0 becomes an entry, which the ConfigMap lacks', async () => {
-  const { cluster, a, b } = nodesOf(2)
-  const digest = cluster.importAsLegacy([a, b], name)
-  await cluster.run(10_000)
-  assert.partialDeepStrictEqual(a.saved.entries, [{ name, digest, revision: 7 }])
-  assert.deepEqual(codesOn(a), ['IMPORT_UNRECORDED'])
-})
-
-it('a pin of version 0.6.0 whose tag has moved on stays pinned by digest, and never takes the tag back', async () => {
-  const { cluster, a } = nodesOf(1)
-  a.stop()
-  const digest = cluster.importAsLegacy([a], name)
-  cluster.pull(a, name)
-  const newer = a.store.images.get(name)?.target
-  cluster.start(a)
-  await cluster.run(10_000)
-  assert.equal(a.store.images.get(name)?.target, newer)
-  a.store.collect()
-  a.wipeEntries()
-  cluster.start(a)
-  await cluster.run(10_000)
-  assert.partialDeepStrictEqual(a.saved.entries, [{ name: `r.test/app@${digest}` }])
-  assert.deepEqual([a.store.images.has(name), a.store.isPinned(digest)], [false, true])
-})
-
 it('imports survive the replacement of every node, one each minute', async () => {
   for (let seed = first; seed < first + count; seed++) {
     const { cluster, a } = nodesOf(2 + (seed % 4), seed)

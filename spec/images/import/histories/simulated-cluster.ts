@@ -5,21 +5,15 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { type Build, type Entry, mergeEntries } from '../../../../lib/base/archive/import-entries.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { StarlingError } from '../../../../lib/base/core/errors.ts'
-import { imageLabels, pinnedLabels } from '../../../../lib/base/core/image-labels.ts'
+import { imageLabels } from '../../../../lib/base/core/image-labels.ts'
 import type { Labels } from '../../../../lib/base/core/image-writer.ts'
-import { pluginSource } from '../../../../lib/base/core/import-record.ts'
 import { mediaTypes } from '../../../../lib/base/core/media-types.ts'
 import type { Logger, Rng } from '../../../../lib/base/core/ports.ts'
 import { hostPlatform } from '../../../../lib/base/system/host-platform.ts'
 import type { PeerContent } from '../../../../lib/images/copies/peer-content.ts'
 import { readBuildContent } from '../../../../lib/images/import/cluster/build-blobs.ts'
 import { copyBlobs } from '../../../../lib/images/import/cluster/fetch.ts'
-import {
-  detachBuild,
-  listImports,
-  storeBuild,
-  unpinBuild,
-} from '../../../../lib/images/import/cluster/pins.ts'
+import { importsIn, storeBuild, unpinBuild } from '../../../../lib/images/import/cluster/pins.ts'
 import { ImportReconciler } from '../../../../lib/images/import/cluster/reconciler.ts'
 import { type ImportCluster, markText } from '../../../../lib/images/import/desired/copies.ts'
 import {
@@ -76,7 +70,7 @@ export class SimulatedCluster {
       cluster: () => this.#factsOf(node),
       disk: async () => node.disk,
       readManifest: async (_, digest) => this.#find(node, digest),
-      list: () => listImports(store.writer, hostPlatform(node.architecture)),
+      list: async () => importsIn(await store.writer.images()),
       apply: (change, signal) => this.#apply(node, change, signal),
       announce(marks) {
         node.marks = new Set(marks.map(markText))
@@ -132,7 +126,6 @@ export class SimulatedCluster {
     const host = hostPlatform(node.architecture)
     if (change.type === 'remove') return void (await removeNames(writer, change.name, change))
     if (change.type === 'unpin') return unpinBuild(writer, change.build)
-    if (change.type === 'detach') return detachBuild(writer, change.build, host)
     const { disk } = node
     const exceedsLimit =
       disk.freeBytes - layerBytes < 0.2 * disk.sizeBytes && !node.store.images.has(change.build.name)
@@ -250,30 +243,6 @@ export class SimulatedCluster {
 
   #record(entries: readonly Entry[]): void {
     this.configMap = mergeEntries([...this.configMap, ...entries])
-  }
-
-  /** Leaves a name as an import of version 0.6.0 did on these nodes. */
-  importAsLegacy(holders: readonly [SimulatedNode, ...SimulatedNode[]], name: string): Digest {
-    const [{ store: source, platform, architecture }] = holders
-    const digest = this.createImage(holders[0], architecture)
-    const record = {
-      name,
-      copies: '2',
-      platforms: [platform],
-      importedMs: 7,
-      holders: ['NZcb5umb'],
-      missed: [],
-    }
-    for (const { store } of holders) {
-      for (const part of source.partsOf(digest)) store.blobs.set(part, source.blobs.get(part) as Uint8Array)
-      const labels = pinnedLabels(pluginSource)
-      store.name(`${name}@${digest}`, digest, {
-        ...labels,
-        [imageLabels.importRecord]: JSON.stringify(record),
-      })
-      store.name(name, digest, labels)
-    }
-    return digest
   }
 
   /** A pod gets the declared build if a live node has it, and otherwise the registry's. CRI replaces the tag's labels. */
