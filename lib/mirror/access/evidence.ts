@@ -4,21 +4,13 @@ import { Changes } from '../../base/core/changes.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { isRegistryHost, isRepository, isTag } from '../../base/core/reference.ts'
-import { dockerNamespace } from '../../base/core/store-view.ts'
-import { StateFile } from '../../base/system/state-file.ts'
+import type { StateFile } from '../../base/system/state-file.ts'
+import { type EvidenceDocument, jsonFile, listOf, maxEntries, readVerdicts, rowsOf } from './evidence-file.ts'
+import { nameEvidence, type UnnamedEvidence, unnamedEvidenceIn } from './evidence-migration.ts'
 import type { LocalImage } from './imported-images.ts'
 import { type ImportProof, importProofs } from './rules/image-access.ts'
-import {
-  type AccessVerdict,
-  byDigest,
-  type HeldImage,
-  keyOf,
-  type ManifestName,
-  supersedes,
-} from './verdict.ts'
+import { type AccessVerdict, byDigest, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
-/** Applies to each kind of evidence. The oldest entry is dropped. */
-const maxEntries = 8_192
 const maxRegistries = 1_024
 
 /** A name that counts as an import. */
@@ -28,12 +20,7 @@ export interface ImportEvidence {
   readonly basis: string | undefined
 }
 
-type Document = Readonly<Record<string, unknown>>
-
-/**
- * The persistent facts behind grants. The file keeps version 1 and its fields `verdicts`,
- * `imported` and `confirmedImports`, so that an earlier release can still read it.
- */
+/** The persistent facts behind grants. */
 export class Evidence {
   /** The `keyOf` of each name that has got another verdict. */
   readonly changes = new Changes()
@@ -45,17 +32,14 @@ export class Evidence {
   readonly #tags = new Map<string, AccessVerdict>()
   /** Public verdicts of removed endpoints that another verdict has replaced, in case the endpoint is configured again. */
   readonly #displaced = new Map<string, AccessVerdict>()
-  /** The verdicts of version 0.4.0 and earlier, by repository. */
-  readonly #repositories = new Map<string, AccessVerdict>()
   /** By `importKey`. */
   readonly #imports = new Map<string, ImportEvidence>()
-  /** The imports of version 0.5.0 and earlier, by `registry@digest`, until they are migrated. */
-  readonly #unnamedImports = new Map<string, ImportProof>()
   /** An image that containerd has pulled from each registry that does not respond to Starling. */
   readonly #bypassed = new Map<string, ManifestName>()
-  readonly #registriesFile: StateFile<Document>
-  readonly #imagesFile: StateFile<Document>
-  #isMigrated = false
+  readonly #registriesFile: StateFile<EvidenceDocument>
+  readonly #imagesFile: StateFile<EvidenceDocument>
+  /** Waits for the first listing of the store. */
+  #unnamed: UnnamedEvidence | undefined
   #isDirty = false
 
   constructor(dataDir: string, log: Logger) {
@@ -75,55 +59,27 @@ export class Evidence {
         this.#bypassed.set(registry, { registry, repository, reference })
     }
     const saved = await this.#imagesFile.load()
-    const confirmed = new Set(listOf(saved?.confirmedImports))
-    for (const key of saved?.importedNames === undefined ? listOf(saved?.imported) : [])
-      if (typeof key === 'string')
-        this.#unnamedImports.set(key, confirmed.has(key) ? 'confirmed' : 'presumed')
     for (const [key, proof, basis] of listOf(saved?.importedNames).map(listOf))
       if (typeof key === 'string')
         this.#imports.set(key, {
           proof: importProofs.find((one) => one === proof) ?? 'presumed',
           basis: typeof basis === 'string' ? basis : undefined,
         })
-    readVerdicts(saved?.verdicts, this.#repositories)
-    readVerdicts(saved?.manifests, this.#manifests)
-    readVerdicts(saved?.displaced, this.#displaced)
-    readVerdicts(saved?.tags, this.#tags)
+    for (const row of readVerdicts(saved?.manifests)) this.#manifests.set(...row)
+    for (const row of readVerdicts(saved?.displaced)) this.#displaced.set(...row)
+    for (const row of readVerdicts(saved?.tags)) this.#tags.set(...row)
     // Version 0.7.0 and earlier kept only the verdicts.
-    for (const [key, verdict] of [...this.#repositories, ...this.#manifests, ...this.#tags])
+    for (const [key, verdict] of [...this.#manifests, ...this.#tags])
       if (isWithholding(verdict, key.split(' ')[1] ?? '')) this.addWithholding(registryOf(key))
-    this.#isMigrated = saved?.isMigrated === true
+    this.#unnamed = saved && unnamedEvidenceIn(saved)
   }
 
-  /** Copies the evidence of earlier releases to the images that the node holds at its upgrade. Later calls do nothing. */
+  /** Call with each listing of the store. Only the first has an effect. */
   migrate(images: readonly LocalImage[]): void {
-    for (const image of images) if (this.importOf(image) === undefined) this.#migrateImport(image)
-    this.#isDirty ||= this.#unnamedImports.size > 0
-    this.#unnamedImports.clear()
-    if (this.#isMigrated) return
-    this.#isMigrated = true
-    this.#isDirty ||= this.#repositories.size > 0
-    for (const image of images) {
-      const earlier = this.#repositories.get(`${image.registry}/${image.repository}`)
-      const name = byDigest(image, image.digest)
-      const verdict = earlier && { ...earlier, isVerified: false }
-      if (verdict?.isPublic && supersedes(verdict, this.verdict(name))) this.setVerdict(name, verdict)
-    }
-  }
-
-  /** An earlier release also recorded a private image that was imported under another name, and a build that Docker has pushed since. */
-  #migrateImport(image: LocalImage): void {
-    const { registry, digest, provenance, stored } = image
-    const proof = this.#unnamedImports.get(`${registry}@${digest}`)
-    if (
-      proof === undefined ||
-      provenance === 'built' ||
-      provenance === 'staged' ||
-      (proof === 'presumed' && stored.pulled)
-    )
-      return
-    const isDoubtful = stored.namespace === dockerNamespace || this.verdictOfImage(image)?.isPublic === false
-    this.setImport(image, { proof: isDoubtful ? 'presumed' : proof, basis: undefined })
+    if (this.#unnamed === undefined) return
+    nameEvidence(this.#unnamed, images, this)
+    this.#unnamed = undefined
+    this.#isDirty = true
   }
 
   /** Has the registry ever responded? Once the list is full, any registry may have. */
@@ -175,11 +131,8 @@ export class Evidence {
   }
 
   verdict(name: ManifestName): AccessVerdict | undefined {
-    const own = this.#verdictsFor(name).get(keyOf(name))
-    if (own?.standing === 'ended') return undefined
-    if (own !== undefined || !isDigest(name.reference)) return own
-    const earlier = this.#repositories.get(`${name.registry}/${name.repository}`)
-    return earlier?.isPublic === false ? { ...earlier, isVerified: false } : undefined
+    const verdict = this.#verdictsFor(name).get(keyOf(name))
+    return verdict?.standing === 'ended' ? undefined : verdict
   }
 
   /** The manifest's verdict, unless the registry withholds the tag under which it is requested. */
@@ -196,10 +149,6 @@ export class Evidence {
     this.changes.add([keyOf(name)])
     verdicts.delete(keyOf(name))
     this.#changed(verdicts.set(keyOf(name), verdict))
-    // After a rollback, the repository's verdict would expose this image.
-    const repository = `${name.registry}/${name.repository}`
-    if (!verdict.isPublic && this.#repositories.get(repository)?.isPublic)
-      this.#repositories.delete(repository)
   }
 
   /** Marks a refusal as due for another request. */
@@ -277,15 +226,14 @@ export class Evidence {
   /** Writes any changed verdicts and imports. Calls during a write share the next write. Never rejects. */
   async save(): Promise<void> {
     await this.#imagesFile.settled()
-    if (this.#isDirty) {
+    // A write before the migration would lose its input.
+    if (this.#isDirty && this.#unnamed === undefined) {
       this.#isDirty = false
       void this.#imagesFile.save(() => ({
-        verdicts: rowsOf(this.#repositories),
         manifests: rowsOf(this.#manifests),
         tags: rowsOf(this.#tags),
         displaced: this.#displaced.size === 0 ? undefined : rowsOf(this.#displaced),
-        ...this.#importFields(),
-        isMigrated: this.#isMigrated,
+        importedNames: Array.from(this.#imports, ([key, { proof, basis }]) => [key, proof, basis]),
       }))
     }
     await this.settled()
@@ -295,21 +243,6 @@ export class Evidence {
   async settled(): Promise<void> {
     await this.#registriesFile.settled()
     await this.#imagesFile.settled()
-  }
-
-  #importFields(): Document {
-    const named = Array.from(this.#imports, ([key, { proof, basis }]) => [key, proof, basis] as const)
-    const unnamed = [...this.#unnamedImports, ...named].map(([key, proof]) => ({
-      key: key.replace(/\/.* /, '@'),
-      proof,
-    }))
-    const keysOf = (rows: typeof unnamed) => [...new Set(rows.map(({ key }) => key))]
-    return {
-      imported: keysOf(unnamed),
-      confirmedImports: keysOf(unnamed.filter(({ proof }) => proof === 'confirmed')),
-      // This field marks the migration as complete.
-      importedNames: this.#unnamedImports.size === 0 ? named : undefined,
-    }
   }
 
   #verdictsFor({ reference }: ManifestName): Map<string, AccessVerdict> {
@@ -333,51 +266,4 @@ const registryOf = (key: string) => key.slice(0, key.indexOf('/'))
 /** Whether a verdict shows that its registry has private images. A 404 counts for a manifest, but not for a mistyped tag. */
 export function isWithholding({ isPublic, isVerified, source }: AccessVerdict, reference: string): boolean {
   return !isPublic && (source !== undefined || (isVerified && isDigest(reference)))
-}
-
-/** A public verdict without the last column is from version 0.7.0 or earlier. */
-function rowsOf(verdicts: ReadonlyMap<string, AccessVerdict>): unknown[] {
-  return Array.from(verdicts, ([key, one]) => [
-    key,
-    one.isPublic,
-    one.atMs,
-    one.isVerified,
-    one.source,
-    one.isForbidden,
-    one.standing ?? 'current',
-  ])
-}
-
-function readVerdicts(rows: unknown, verdicts: Map<string, AccessVerdict>): void {
-  for (const [key, isPublic, atMs, isVerified, source, isForbidden, standing] of listOf(rows).map(listOf)) {
-    if (typeof key !== 'string' || typeof atMs !== 'number') continue
-    verdicts.set(key, {
-      isPublic: isPublic === true,
-      atMs,
-      isVerified: isVerified === true,
-      source: typeof source === 'string' ? source : undefined,
-      isForbidden: isForbidden === true,
-      standing: isPublic === true ? savedStanding(standing) : undefined,
-    })
-  }
-}
-
-function listOf(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value.slice(-maxEntries) : []
-}
-
-function jsonFile(path: string, what: string, log: Logger): StateFile<Document> {
-  const encode = (document: Document) => `${JSON.stringify({ version: 1, ...document })}\n`
-  const decode = (bytes: Buffer) => {
-    const document = JSON.parse(bytes.toString('utf8')) as Document
-    if (document.version !== 1) throw new Error('the format version is unknown')
-    return document
-  }
-  return new StateFile(path, { what, maxSizeBytes: maxEntries * 4_096, encode, decode }, log)
-}
-
-/** Earlier releases saved no standing. */
-function savedStanding(standing: unknown): AccessVerdict['standing'] {
-  if (standing === 'current') return undefined
-  return standing === 'ended' ? standing : 'provisional'
 }

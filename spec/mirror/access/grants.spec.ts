@@ -190,8 +190,8 @@ describe('the stored evidence of version 0.5.0', () => {
     assert.deepEqual(tags.map(isKnownOpen), [true, true, false, false])
     const saved = JSON.parse(await readFile(join(dir, 'public-images'), 'utf8'))
     assert.deepEqual(
-      [saved.version, saved.confirmedImports],
-      [1, imported.slice(0, 1)],
+      [saved.version, saved.importedNames[0]],
+      [1, [`a.io/app copied ${digestOf('copied')}`, 'confirmed', null]],
       'a rollback can read it',
     )
   })
