@@ -4,6 +4,7 @@ import type { StoreChange } from '../../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { canonicalRegistry, OfferFilter, tryParseReference } from '../../../../lib/base/core/reference.ts'
 import { StoreView } from '../../../../lib/base/core/store-view.ts'
+import { isReserved } from '../../../../lib/cluster/catalog/replica/listed-names.ts'
 import { maxDepth } from '../../../../lib/cluster/catalog/replica/reach.ts'
 import { fc } from '../../../support/fast-check.ts'
 import { AnnouncedStore, blob, image } from './store-changes.ts'
@@ -102,6 +103,20 @@ const anyChange: fc.Arbitrary<StoreChange> = fc.oneof(
   }),
 )
 
+const tagText = (pair: { repository: string; tag: string; digest: string }) =>
+  `${pair.repository}:${pair.tag}@${pair.digest}`
+
+/** The names with a reserved tag that a new inventory of the store announces. */
+function listingsIn(view: StoreView, filter: OfferFilter, registry: string): string[] {
+  const snapshot = {
+    type: 'snapshot',
+    images: [...view.images.values()],
+    blobs: [...view.blobs.values()],
+  } as const
+  const change = new AnnouncedStore(filter).announce(snapshot).find((one) => one.registry === registry)
+  return change?.addedTags.filter(({ tag }) => isReserved(tag)).map(tagText) ?? []
+}
+
 describe('any sequence of store changes', () => {
   const filters = {
     'with nothing excluded': new OfferFilter(),
@@ -119,8 +134,6 @@ describe('any sequence of store changes', () => {
             for (const { registry, ...lists } of local.announce(change)) {
               const known = told.get(registry) ?? new Set()
               told.set(registry, known)
-              const tagText = (pair: { repository: string; tag: string; digest: string }) =>
-                `${pair.repository}:${pair.tag}@${pair.digest}`
               for (const gone of [...lists.removedDigests, ...lists.removedTags.map(tagText)]) {
                 assert.ok(known.delete(gone), 'only what was offered is taken back')
               }
@@ -132,7 +145,11 @@ describe('any sequence of store changes', () => {
             const expected = model(view, filter)
             for (const registry of registries) {
               const offers = expected.get(registry)
-              const all = new Set<string>([...(offers?.digests ?? []), ...(offers?.tags ?? [])])
+              const all = new Set<string>([
+                ...(offers?.digests ?? []),
+                ...(offers?.tags ?? []),
+                ...listingsIn(view, filter, registry),
+              ])
               assert.deepEqual(told.get(registry) ?? new Set(), all, registry)
               for (const digest of blobNames.map(digestOf))
                 assert.equal(local.hasDigest(registry, digest), offers?.digests.has(digest) === true)

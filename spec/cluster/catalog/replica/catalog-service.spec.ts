@@ -123,8 +123,11 @@ describe('catalog announcements', () => {
     await node.catalog.applyStoreChange(imagePut('elsewhere.example/app:1', 'a'))
     await node.catalog.applyStoreChange(imagePut(`${registry}/app:latest`, 'b'))
     const delta = await eventually(() => node.published.at(-1))
-    assert.equal(delta.checkpoint.count, 1)
-    assert.deepEqual(delta.change?.addTags, [])
+    assert.equal(delta.checkpoint.count, 2)
+    assert.deepEqual(
+      delta.change?.addTags.map(({ tag }) => tag),
+      ['_starling.latest'],
+    )
     assert.deepEqual([...node.topics], [registry])
     assert.deepEqual(node.catalog.findTag(registry, 'app', 'latest'), { state: 'unknown' })
     assert.equal(node.catalog.registryOf('app'), registry)

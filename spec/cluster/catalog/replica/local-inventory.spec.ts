@@ -111,7 +111,10 @@ describe('the local inventory', () => {
     const change = only(
       local.announce({ type: 'image-put', image: image(name, 'm'), blobs: [blob('m', [])] }),
     )
-    assert.deepEqual(change.addedTags, [])
+    assert.deepEqual(
+      change.addedTags.map(({ tag }) => tag),
+      ['_starling.digest'],
+    )
     assert.equal(change.addedDigests.length, 1)
   })
 
