@@ -10,7 +10,7 @@ import { deriveKey, keyIdSizeBytes } from './keyring.ts'
  *
  * - `signed`: the content is signature | body. Every member can derive the key, so the signature proves the sender.
  * - `paired`: the content is the body. Only the sender and the recipient can derive the key, which proves the sender at a
- *   fraction of the CPU time. Nodes before 0.4.0 cannot read it.
+ *   fraction of the CPU time. Nodes in FIPS mode cannot read it.
  */
 export const datagramFormats = { signed: 1, paired: 2 } as const
 export const bootSaltSizeBytes = 16

@@ -10,8 +10,6 @@ const maxRules = 256
 const maxRuleCopies = 1000
 
 /**
- * Version 0.9.0 sets none of these, and ignores them.
- *
  * - `isRunning`: a container of the image is running.
  * - `isLast`: the cluster has no other copy, or only one that is moving.
  * - `isSure`: the copy replaces no keeper that may return, so it may displace last copies.
@@ -31,7 +29,7 @@ export interface KeepRequest extends Readonly<Partial<Record<(typeof flags)[numb
 /** A server responds with its `KeepConfig`. */
 export const rulesRequest = { type: 'rules' } as const
 
-/** The operator has removed an image that had lost its last copy. Version 0.10.0 ignores it. */
+/** The operator has removed an image that had lost its last copy. */
 export function parseForget(value: unknown): Reference | undefined {
   const { type, name } = isObject(value) ? value : {}
   return type === 'forget' && typeof name === 'string' ? tryParseReference(name) : undefined

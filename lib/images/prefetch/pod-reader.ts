@@ -65,7 +65,7 @@ export function podReader(send: ApiClient, node: string, signal: AbortSignal): R
 
 /**
  * Whether a Deployment has at most one replica. Its pods cannot show that: one old and one new pod also occur with two replicas. False
- * without the permission, which a role of version 0.10.0 lacks. Throws if the request fails.
+ * without the permission to read it. Throws if the request fails.
  */
 export type HasOneReplica = (namespace: string, name: string) => Promise<boolean>
 

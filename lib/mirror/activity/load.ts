@@ -33,7 +33,7 @@ export interface HealthReport {
 export interface NodeLoad {
   readonly lastHour: TrafficBytes
   readonly uploadBytesPerSecond: number
-  /** Absent unless it was requested. Versions up to 0.4.0 ignore that request. */
+  /** Absent unless it was requested. */
   readonly health?: HealthReport
   /** The number of running pulls, if it was requested. */
   readonly pullCount?: number
@@ -45,13 +45,11 @@ export interface NodeLoad {
   readonly unlisted?: readonly UnlistedImage[]
 }
 
-/** Versions up to 0.5.0 ignore the optional fields. */
 export interface LoadQuery {
   readonly withHealth: boolean
-  /** Requests the complete health report on a stream. Versions up to 0.12.0 ignore it, and cannot read such a report. */
+  /** Requests the complete health report on a stream. */
   readonly withDetails?: boolean
   readonly withPulls?: boolean
-  /** Versions up to 0.9.0 ignore it. */
   readonly withUnlisted?: boolean
   /** Requests a check of the sender's registry port before the response. */
   readonly checkPort?: boolean

@@ -1,6 +1,6 @@
 /**
- * Tag notes travel like marks, as grants for a digest that no manifest has. Nodes of 0.6.0 and later therefore replicate them without
- * showing them. That digest is a truncated hash of the statement, followed by the note's sequence number.
+ * Tag notes travel like marks, as grants for a digest that no manifest has. That digest is a truncated hash of the statement,
+ * followed by the note's sequence number.
  */
 import { hash } from 'node:crypto'
 import { type Grant, type TagName, type TagNote, tagNoteKinds } from '../../../base/core/cluster.ts'

@@ -82,7 +82,7 @@ export function withLongLived<T extends ImportNode>(
   return anchor === undefined ? chosen : chosen.with(-1, anchor)
 }
 
-/** Nodes up to 0.8.0 have no age and ignore that of others, and all nodes must compute the same order. */
+/** A member record that would be too large omits the age, and the order then ignores all ages. */
 export const haveAges = (nodes: readonly ImportNode[]): boolean =>
   nodes.every(({ createdMs }) => createdMs !== undefined)
 

@@ -53,7 +53,7 @@ export const runningMark = (image: BlobName & Pick<KeptImage, 'path'>): CatalogM
   value: 1,
   ...mark(image, `runs ${manifestOf(image)}`),
 })
-/** The node's other marks are complete, so a missing one is a fact. Version 0.9.0 never announces it. */
+/** The node's other marks are complete, so a missing one is a fact. */
 export const reportingMark = (registry: string): CatalogMark => ({
   registry,
   repository: nodesRepository,

@@ -133,7 +133,7 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageM
   }
 }
 
-/** A node of 0.9.0, or one that cannot list its containers, may be running any recently used image that it has. */
+/** A node that cannot list its containers may be running any recently used image that it has. */
 function unreportedUsers(image: KeptImage, { policy, cluster, reporters, wallMs }: KeepFacts): PeerId[] {
   const { peers, areAll } = reporters(image.registry)
   if (areAll || image.lastUsedMs + marginMs(policy) < wallMs) return []

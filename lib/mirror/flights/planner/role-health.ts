@@ -183,7 +183,7 @@ function leaderWaitedMs({ parentStatus }: OwnRole): number {
   return hasData || leaderRate === undefined ? 0 : Math.min(activeMs, quietMs)
 }
 
-/** A leader that has just started, or is of version 0.3.0 or earlier, states no bound, so its last steps are assumed unseen. */
+/** A leader that has just started states no bound, so its last steps are assumed unseen. */
 function leaderRate({ parentStatus, waitsSinceMs }: OwnRole, { nowMs, patienceMs }: Conditions): number {
   const { state, leaderRate, registryRate = 0, activeMs = nowMs - waitsSinceMs } = parentStatus ?? {}
   // Its download may be queued behind requests to peers.

@@ -11,7 +11,7 @@ export const chunkMapQuery = 'chunk-map=1'
 export interface MapRequest {
   /** The map must verify ranges, and not only the complete blob. */
   readonly needsPieces: boolean
-  /** A holder without the map may compute it. Versions before 0.8.0 always do. */
+  /** A holder without the map may compute it. */
   readonly mayHash: boolean
 }
 

@@ -6,8 +6,7 @@ const types = ['test', 'fill', 'passed', 'failed', 'ping', 'sample'] as const
 /**
  * A follower requests a `test` for a download rate, and the leader responds with `passed` or `failed` and the rate that it
  * has tested. During the test, the leader requests data for that rate with `fill`, whose response frames have no format.
- * A node that tests its own link sends a `ping`, whose response is empty, and requests the same data with `sample`. Versions up to
- * 0.8.0 reject both.
+ * A node that tests its own link sends a `ping`, whose response is empty, and requests the same data with `sample`.
  */
 export interface CapacityMessage {
   readonly type: (typeof types)[number]

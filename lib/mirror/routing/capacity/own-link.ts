@@ -61,7 +61,7 @@ export class OwnLink {
     log.info({ isFull, bytesPerSecond: Math.round(bytesPerSecond) }, "this node's link was tested")
   }
 
-  /** False if the peer refuses or does not respond, like versions up to 0.8.0. */
+  /** False if the peer refuses or does not respond. */
   async #isSlow(peerId: PeerId, bytesPerSecond: number): Promise<boolean> {
     const { sizeBytes, timeoutMs } = capacityTerms(bytesPerSecond)
     const request = (type: 'ping' | 'sample', limitMs: number) =>

@@ -54,7 +54,7 @@ export class CapacityTests {
     return result && applies(result, bytesPerSecond, this.#nowMs) ? result.hasPassed : undefined
   }
 
-  /** Tests a leader, unless a result applies. One that does not respond fails, like versions up to 0.6.0. Never rejects. */
+  /** Tests a leader, unless a result applies. One that does not respond fails. Never rejects. */
   async test(leader: PeerId, bytesPerSecond: number): Promise<void> {
     if (this.hasPassed(leader, bytesPerSecond) !== undefined) return
     const { rpc, log, membership } = this.#options

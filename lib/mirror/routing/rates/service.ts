@@ -28,7 +28,7 @@ import {
 const settleMs = 2000
 /** A coordinator that does not respond in this time is skipped. */
 const timeoutMs = 1000
-/** A coordinator may be slow, unresponsive, or of version 0.3.0 or earlier, so there are stand-ins. */
+/** A coordinator may be slow or unresponsive, so there are stand-ins. */
 const maxCoordinators = 3
 /** A coordinator sends a trial's result to this many nodes. Further ones get it with their next request. */
 const maxNotified = 16

@@ -30,7 +30,7 @@ export function addCleanupCommand(program: Command, context: CliContext): void {
     )
     .addOption(containerdConfigOption())
     .addOption(
-      // The uninstaller sets the variable, which the images of earlier versions ignore.
+      // The uninstaller sets the variable.
       new Option(
         '--pin-socket <socket>',
         "containerd socket through which to unpin the images of Starling's pod and delete the kept copies",

@@ -7,7 +7,7 @@ import type { UploadLoad } from '../../../../base/core/lookup.ts'
  */
 export const uploadLoadHeader = 'starling-upload'
 
-/** Earlier releases send no header, so they may be using the lowest limit that can be configured. */
+/** A peer without a valid header may be using the lowest limit that can be configured. */
 const undeclaredLimit = 256 * 2 ** 10
 
 /** `peers`: the number of peers that are downloading from this node, the requester included. */
