@@ -45,7 +45,6 @@ export async function migratePins(
   isDeclared: (name: string) => boolean,
 ): Promise<void> {
   const images = await writer.images()
-  for (const { name } of pinnedTags(images)) await writer.labelImage(name, unpinning(name, images))
   for (const old of sizelessPins(images)) {
     const tagged = images.find(({ name }) => name === old.name)?.target
     const isSuperseded = !isDeclared(old.name) && (await hasMoved(old, tagged, writer, host))
@@ -58,6 +57,8 @@ export async function migratePins(
       await inTransaction(writer, (transaction) => transaction.publish(new Map(), pinsOf(pin, target)))
     if (isSuperseded || target === undefined) await unpinBuild(writer, old)
   }
+  const converted = await writer.images()
+  for (const { name } of pinnedTags(converted)) await writer.labelImage(name, unpinning(name, converted))
 }
 
 /** Whether a tag no longer gives this node's pods the build. The tag may be an index that joins the name's platforms. */
