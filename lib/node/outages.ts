@@ -36,6 +36,7 @@ export type OutageOptions = Pick<
 
 interface Parts {
   readonly catalog: CatalogService
+  readonly membership: Pick<PeerNetwork['membership'], 'self'>
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
   readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
@@ -49,7 +50,7 @@ const hasRecords = (settings: AccessSettings) =>
 
 export function createOutages(
   options: OutageOptions,
-  { catalog, imageAccess, builds, notes, attempts, hasPage, hints }: Parts,
+  { catalog, membership, imageAccess, builds, notes, attempts, hasPage, hints }: Parts,
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
@@ -105,6 +106,7 @@ export function createOutages(
       .some((digest) => records.hasRun({ registry, repository, digest }, userId))
   const suspensions = new Suspensions({
     catalog,
+    ownPeerId: () => membership.self().record.peerId,
     hasRecord,
     periodMs: () => settings().keepUsed?.periodMs,
     file: suspensionsFile(config.dataDir, log),

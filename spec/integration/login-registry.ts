@@ -26,6 +26,8 @@ export interface RepositoryRules {
   readonly hasQuotaForAll?: boolean
   /** Responds 429 after the login, to every client or only to the valid secret. */
   readonly limits?: 'all' | 'valid'
+  /** Replaces that status. */
+  readonly limitStatus?: number
   readonly latencyMs?: number
   /** The first step that responds 503. */
   readonly failsAt?: 'challenge' | 'token' | 'content'
@@ -75,6 +77,7 @@ export async function startLoginRegistry(
       quota,
       hasQuotaForAll,
       limits,
+      limitStatus = 429,
       failsAt,
       latencyMs = 0,
     } = rules.get(repository) ?? {}
@@ -94,7 +97,7 @@ export async function startLoginRegistry(
     const needsLogin = scheme === 'Bearer' || admits !== 'anyone'
     if (headers.authorization === undefined && needsLogin) return fail(401)
     if (failsAt === 'content') return fail(503)
-    if (limits === 'all' || limits === user) return fail(429)
+    if (limits === 'all' || limits === user) return fail(limitStatus)
     if (admits !== 'anyone' && admits !== user) return fail(refusal)
     if (quota && (user !== 'valid' || hasQuotaForAll) && method === 'GET' && kind === 'manifests')
       return fail(quota)

@@ -7,13 +7,15 @@ import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { type LabNode, madeUp, registry } from './containerd-lab.ts'
+import { type LabNode, registry } from './containerd-lab.ts'
 import { startKeepLab, waiting } from './keep-lab.ts'
 import { type RepositoryRules, secrets, startLoginRegistry } from './login-registry.ts'
 import { startKubelets, startPodApis } from './prefetch-lab.ts'
 
 /** No request reaches this registry. */
 export const goneRegistry = 'gone.test'
+/** A further one, under which only retagged images exist. */
+export const localRegistry = 'local.test'
 export const privateRules = { scheme: 'Bearer', admits: 'valid', refusal: 401 } as const
 
 export interface PodSpec {
@@ -29,7 +31,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack) {
   const lab = await startKeepLab(undo, {
     ...options,
     nodes: 4,
-    mirrors: [registry, madeUp, goneRegistry],
+    mirrors: [registry, goneRegistry, localRegistry],
     network: {
       ...network,
       commandFor: (index, file, args) =>
@@ -49,6 +51,8 @@ export async function startGuardsLab(undo: AsyncDisposableStack) {
   const tls = { certFile: join(dir, 'tls.crt'), keyFile: join(dir, 'tls.key') }
   const upstream = undo.use(await startLoginRegistry(tls, lab.upstream.host.replace(/:\d+$/, '')))
   for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, upstream.host)
+  for (const name of [goneRegistry, localRegistry])
+    lab.proxy.pin(`${name}:443`, upstream.host.replace(/\d+$/, '9'))
   const { startContainer } = await startKubelets(undo, { ...lab, nodes: [first, second] }, apis)
   let pods = 0
 

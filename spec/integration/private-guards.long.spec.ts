@@ -12,7 +12,14 @@ import { fillTo, runBriefly, waitKept } from './keep-lab.ts'
 import { type RepositoryRules, secrets } from './login-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
 import { reports, sees } from './private-auto-nodes.ts'
-import { type GuardsLab, goneRegistry, isPulled, privateRules, startGuardsLab } from './private-guards-lab.ts'
+import {
+  type GuardsLab,
+  goneRegistry,
+  isPulled,
+  localRegistry,
+  privateRules,
+  startGuardsLab,
+} from './private-guards-lab.ts'
 import { shows } from './private-steps.ts'
 
 describe('private images beside a containerd without Starling', { skip: skipPrefetch }, () => {
@@ -103,7 +110,7 @@ describe('private images beside a containerd without Starling', { skip: skipPref
       it(`serves a ${isRetagged ? 'retagged' : 'pulled'} image to the namespace that has run it, and names the setting for others`, async () => {
         const { first, second, host } = world
         const pulled = await pulledEarlier(`gap/${isRetagged}`)
-        const name = isRetagged ? `${goneRegistry}/local/app:1` : pulled
+        const name = isRetagged ? `${localRegistry}/app:1` : pulled
         if (isRetagged) await first.containerd.ctr('images', 'tag', pulled, name)
         await first.starling.start()
         await undo.use(world.schedule(first, name, shop)).run()
@@ -184,10 +191,10 @@ describe('private images beside a containerd without Starling', { skip: skipPref
     for (const [title, rules] of [
       ['a rate limit for every client', { limits: 'all' }],
       ['a rate limit for one account', { limits: 'valid' }],
-      ['a server error after the login', { failsAt: 'content' }],
+      ['a server error after the login', { limits: 'valid', limitStatus: 503 }],
     ] as const)
       it(`is not assumed from ${title}`, async () => {
-        const image = await runInShop(`limited/${Object.values(rules)}`)
+        const image = await runInShop(`limited/${Object.values(rules).join('-')}`)
         using pod = world.schedule(world.second, image.name, shop)
         image.set(rules)
         assert.equal(await pod.start(), false)

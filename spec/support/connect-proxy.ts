@@ -30,6 +30,8 @@ export interface ConnectProxy extends AsyncDisposable {
   admit(user: string): void
   /** Closes this user's connections and routes new ones to this `address:port`, until `admit`. */
   redirect(user: string, host: string): void
+  /** Routes a `host:port` to this `address:port` for every user, despite `redirect`. */
+  pin(target: string, host: string): void
 }
 
 /** Timers fire late on a busy machine. Without this credit, the link would be slower than its stated rate. */
@@ -46,6 +48,7 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
   const bytes = new Map<string, number>()
   const refused = new Set<string>()
   const redirected = new Map<string, string>()
+  const pinned = new Map<string, string>()
   const byUser = new Map<string, Set<Socket>>()
   const bucket = new Bucket(options.bytesPerSecond ?? Number.POSITIVE_INFINITY, creditMs)
   const sockets = new Set<Socket>()
@@ -61,7 +64,7 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
     const user = userOf(request)
     if (refused.has(user)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     asked.push(target)
-    const [host, port] = (redirected.get(user) ?? routes[target] ?? '').split(':')
+    const [host, port] = (pinned.get(target) ?? redirected.get(user) ?? routes[target] ?? '').split(':')
     if (host === undefined || port === undefined) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     const inner = connect(Number(port), host)
     client.once('close', () => inner.destroy())
@@ -109,6 +112,7 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
       refused.delete(user)
       redirected.delete(user)
     },
+    pin: (target, host) => void pinned.set(target, host),
     redirect(user, host) {
       redirected.set(user, host)
       cut(user)

@@ -292,9 +292,9 @@ export class RegistryClient implements Disposable {
   }
 
   /** Probes every host through containerd, and returns whether none responds. Undefined if that is unknown. Never rejects. */
-  async failsForContainerd(name: TagName): Promise<boolean | undefined> {
+  async failsForContainerd(name: TagName, timeoutMs = probeMs): Promise<boolean | undefined> {
     const hosts = (await this.hostsOf(name.registry, name.tag).catch(() => undefined)) ?? []
-    const signal = AbortSignal.any([this.#endpoints.signal, AbortSignal.timeout(probeMs)])
+    const signal = AbortSignal.any([this.#endpoints.signal, AbortSignal.timeout(timeoutMs)])
     const outcomes = await Promise.all(hosts.map((host) => this.#probe?.(name, host, signal) ?? 'unknown'))
     if (outcomes.includes('responded') || outcomes.includes('page')) return false
     // A host that takes longer may still respond. Its silence is established at the first entry.

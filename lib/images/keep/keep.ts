@@ -132,6 +132,7 @@ function keepOnNetwork(
   const { priority } = rest
   let applied: KeepPolicy | undefined
   let watched: PeerNetwork | undefined
+  let airGapRevision = 0
   let uses: UseSubscription | undefined
   let pull: { untilMs?: number; stopWatch?: () => void } = {}
 
@@ -332,6 +333,10 @@ function keepOnNetwork(
         watched?.membership.onChange(() => clusterChanged(new Set([nodesRepository])))
         clusterChanged()
       }
+      // In an air gap, the node may keep a retagged image under its new name.
+      const { revision = 0 } = watched?.imageAccess.airGaps ?? {}
+      if (airGapRevision !== revision) clusterChanged()
+      airGapRevision = revision
       if (applied !== policy()) {
         applied = policy()
         watchUses(applied.used !== undefined || applied.rules !== undefined)

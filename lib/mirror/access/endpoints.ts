@@ -14,7 +14,7 @@ import type { ManifestName } from './verdict.ts'
 
 const maxEntries = 1_024
 /** No registry has this repository. */
-const absentRepository = 'starling/no-such-repository'
+export const absentRepository = 'starling/no-such-repository'
 
 export interface EndpointsOptions {
   readonly client: Pick<RegistryClient, 'allHostsOf' | 'probeImage'>

@@ -19,7 +19,7 @@ export interface RequestAccessOptions extends ManifestStore {
   >
   /** Whether a live node has imported the image under this repository, or this node is importing it. */
   readonly isImport: (image: BlobName) => boolean
-  /** See `UnverifiedRegistries.isAirGapped`. */
+  /** See `AirGaps.has`. */
   readonly isAirGapped?: (registry: string) => boolean
 }
 
@@ -134,13 +134,12 @@ export class RequestAccess {
   }
 
   #factsOf({ registry, digest }: BlobName, spooledFrom: RepositoryName | undefined): BlobFacts {
-    const { catalog, images, isImport, originalsOf } = this.#options
+    const { catalog, images, isImport, isAirGapped, originalsOf } = this.#options
     const manifests = this.#manifests
     const { labelled, heldIn, roles, requestedFrom } = catalog.localOrigin(registry, digest)
     // A name alone confers nothing: root may tag a private image, and an index may list another repository's manifest.
     // In an air gap, no registry can authorize a forged manifest, and a name is the only way to move an image to another repository.
-    const isAirGapped = this.#options.isAirGapped?.(registry) === true
-    const owned = heldIn.filter((image) => image.isSource || isAirGapped || isImport(image))
+    const owned = heldIn.filter((image) => image.isSource || isImport(image) || isAirGapped?.(registry))
     // A spool narrows the audience, but cannot vouch for a download of unknown source.
     const sources =
       spooledFrom && (requestedFrom.length > 0 || !this.guards(registry))

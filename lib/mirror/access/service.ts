@@ -19,6 +19,7 @@ import type { AccessSettings } from '../../base/core/settings.ts'
 import { shuffled } from '../../base/core/shuffled.ts'
 import { isLocalHost } from '../../base/system/local-host.ts'
 import { Poll } from '../../base/system/poll.ts'
+import { AirGaps, type AirGapsOptions } from './air-gaps.ts'
 import { type Basis, basisOf } from './basis.ts'
 import { Endpoints, type EndpointsOptions } from './endpoints.ts'
 import { Evidence } from './evidence.ts'
@@ -44,7 +45,7 @@ const listedProbeIntervalMs = 60_000
 export interface ImageAccessOptions
   extends Pick<OpenImagesOptions, 'clock' | 'log' | 'settings'>,
     Pick<RequestAccessOptions, 'originalsOf' | 'readLocal' | 'parentsOf'> {
-  readonly client: OpenImagesOptions['client'] & EndpointsOptions['client']
+  readonly client: OpenImagesOptions['client'] & EndpointsOptions['client'] & AirGapsOptions['client']
   readonly upstream: Pick<UpstreamReach, 'responds'>
   readonly rpc: PeerRpc
   readonly membership: Pick<MembershipService, 'members'>
@@ -57,6 +58,7 @@ export interface ImageAccessOptions
 export interface ImageAccessService extends Service {
   readonly images: OpenImages
   readonly requests: RequestAccess
+  readonly airGaps: Pick<AirGaps, 'revision'>
   /** The settings as the rules see them, with the cluster's knowledge of each registry. */
   settings(): AccessSettings
   /** Why any pod may pull an image. Never rejects. */
@@ -109,6 +111,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
         return frame === undefined ? { wasReached: false } : decodeReport(frame)
       }),
   })
+  const airGaps = new AirGaps({ client: options.client, unverified: images.unverified, clock: options.clock })
   const usesEvidence = () => settings().mode !== 'list' || hasOutageException(settings())
   const save = () => (usesEvidence() ? evidence.save() : evidence.settled())
   const held = new HeldImages({
@@ -140,6 +143,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
 
   return {
     images,
+    airGaps,
     requests: new RequestAccess({
       ...options,
       images,
@@ -148,7 +152,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
         const [repository = manifest.repository] = options.originalsOf(manifest.registry, manifest.repository)
         return checkPull({ ...manifest, repository }, { endpoints, images, evidence, grants })
       },
-      isAirGapped: (registry) => images.unverified.isAirGapped(registry),
+      isAirGapped: (registry) => airGaps.has(registry),
       isImport: (image) => grants.of(image).importProof !== undefined || grants.isStaged(image),
     }),
     classify,

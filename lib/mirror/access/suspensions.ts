@@ -3,6 +3,7 @@
 
 import { join } from 'node:path'
 import type { CatalogMark, CatalogService } from '../../base/core/cluster.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock, Logger, Service } from '../../base/core/ports.ts'
 import { Poll } from '../../base/system/poll.ts'
 import { StateFile } from '../../base/system/state-file.ts'
@@ -28,6 +29,7 @@ const place = (kind: string, { registry, repository, userId }: Account): Catalog
   repository: 'starling/refusals',
   text: `${kind} ${repository} ${userId}`,
 })
+const textOf = ({ registry, text }: CatalogMark) => `${registry} ${text}`
 const refusalMark = (account: Account) => place('pulled', account)
 /** Its node may still withdraw it, so no other node repeats it. */
 const suspicionMark = (account: Account) => place('suspected', account)
@@ -36,6 +38,7 @@ const suspendedMark = (name: RepositoryName) => ({ value: 1, ...place('any', { .
 
 export interface SuspensionsOptions {
   readonly catalog: Pick<CatalogService, 'registries' | 'markValues' | 'setMarks'>
+  readonly ownPeerId: () => PeerId
   /** Whether a live node has a record of the account. */
   readonly hasRecord: (account: Account) => boolean
   /** How long a record lasts without a further use. Undefined while records are off. */
@@ -50,6 +53,8 @@ export class Suspensions implements Service {
   /** By `keyOf`. */
   #events = new Map<string, AccountEvent>()
   #suspicions: readonly AccountEvent[] = []
+  /** This node's `suspendedMark`s, by `textOf`. */
+  #suspendedHere = new Set<string>()
   #ownRecords: () => readonly Account[] = () => []
   #announced = '[[],[]]'
 
@@ -80,7 +85,8 @@ export class Suspensions implements Service {
 
   /** Whether any user of the repository may be suspended. */
   hasAny(name: RepositoryName): boolean {
-    return this.#valuesOf(suspendedMark(name)).length > 0
+    const mark = suspendedMark(name)
+    return this.#suspendedHere.has(textOf(mark)) || this.#valuesOf(mark).length > 0
   }
 
   /** Returns an event that follows all known ones, even if another node's clock is ahead. It counts once it is passed to `record`. */
@@ -119,15 +125,19 @@ export class Suspensions implements Service {
     this.#announce()
   }
 
+  /** The values that peers announce. The catalog shows this node's own marks only after a delay. */
   #valuesOf({ registry, repository, text }: CatalogMark): number[] {
-    const find = this.#options.catalog.markValues(registry, repository)
-    return find(text).map(({ value }) => value)
+    const { catalog, ownPeerId } = this.#options
+    const find = catalog.markValues(registry, repository)
+    return find(text).flatMap(({ peerId, value }) => (peerId === ownPeerId() ? [] : value))
   }
 
   /** 0 if there is none. */
   #latest(account: Account): number {
+    const key = keyOf(account)
     const announced = [refusalMark(account), suspicionMark(account)].flatMap((mark) => this.#valuesOf(mark))
-    return Math.max(this.#events.get(keyOf(account))?.value ?? 0, ...announced)
+    const suspected = this.#suspicions.flatMap((event) => (keyOf(event) === key ? event.value : []))
+    return Math.max(this.#events.get(key)?.value ?? 0, ...announced, ...suspected)
   }
 
   #add(event: AccountEvent): void {
@@ -146,12 +156,15 @@ export class Suspensions implements Service {
     if (state === this.#announced) return
     this.#announced = state
     const all = [...events, ...suspicions]
-    const refused = all.filter(({ value }) => isRefusal(value))
+    const suspended = all
+      .filter(({ value }) => isRefusal(value))
+      .flatMap((name) => [suspendedMark(name), suspendedMark({ ...name, repository: '*' })])
+    this.#suspendedHere = new Set(suspended.map(textOf))
     catalog.setMarks(
       [
         ...events.map((event) => ({ ...refusalMark(event), value: event.value })),
         ...suspicions.map((event) => ({ ...suspicionMark(event), value: event.value })),
-        ...refused.flatMap((name) => [suspendedMark(name), suspendedMark({ ...name, repository: '*' })]),
+        ...suspended,
       ],
       'refusals',
     )

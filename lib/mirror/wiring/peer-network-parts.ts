@@ -106,7 +106,15 @@ export interface PeerNetwork extends Service {
   /** Decides which images are private. */
   readonly imageAccess: Pick<
     ImageAccessService,
-    'settings' | 'basisOf' | 'grantsOf' | 'absent' | 'images' | 'requests' | 'unverified' | 'neverResponded'
+    | 'settings'
+    | 'basisOf'
+    | 'grantsOf'
+    | 'absent'
+    | 'images'
+    | 'requests'
+    | 'airGaps'
+    | 'unverified'
+    | 'neverResponded'
   >
   /** Handles the lookups of the registry API. */
   readonly control: RegistryControl

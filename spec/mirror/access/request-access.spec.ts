@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import type { Digest } from '../../../lib/base/core/digest.ts'
 import type { LookupQuery } from '../../../lib/base/core/lookup.ts'
 import { mediaTypes } from '../../../lib/base/core/media-types.ts'
+import { AirGaps } from '../../../lib/mirror/access/air-gaps.ts'
 import { RequestAccess, type RequestAccessOptions } from '../../../lib/mirror/access/request-access.ts'
 import { resolvedAccess } from '../../support/access-settings.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
@@ -195,4 +196,25 @@ it('a repository that the registry serves anonymously is not private', () => {
     [access.isPrivate(registry, repository), access.isPrivate(registry, 'bank/app')],
     [false, true],
   )
+})
+
+it('a name confers the right to its blobs only once containerd has failed at a registry that has never responded', async () => {
+  const facts = { hasFailed: true as boolean | undefined, hasResponded: false, isUp: false, nowMs: 0 }
+  const airGaps = new AirGaps({
+    client: { failsForContainerd: async () => facts.hasFailed },
+    unverified: { hasNeverResponded: () => !facts.hasResponded, isUpForContainerd: () => facts.isUp },
+    clock: { monotonicMs: () => facts.nowMs, wallMs: () => 0 },
+  })
+  const heldIn = [{ registry, repository, digest: build, isSource: false }]
+  const access = accessWith({ isAirGapped: (name) => airGaps.has(name) }, { heldIn })
+  const isServed = () => access.canServe({ registry, repository, digest: layer })
+  async function after(changes: Partial<typeof facts>): Promise<boolean> {
+    Object.assign(facts, { nowMs: facts.nowMs + 60_000, ...changes })
+    await Promise.resolve(isServed())
+    return isServed()
+  }
+  assert.deepEqual([isServed(), await after({}), airGaps.revision], [false, true, 1])
+  assert.equal(await after({ hasResponded: true }), false)
+  assert.equal(await after({ hasResponded: false, isUp: true }), false)
+  assert.equal(await after({ isUp: false, hasFailed: undefined }), false)
 })

@@ -41,6 +41,7 @@ async function startCluster(t: TestContext) {
     const hasRecord = () => state.hasRecord
     const suspensions = new Suspensions({
       catalog: { ...fakeAnnouncing(own, () => [...live]), registries: () => [name.registry] },
+      ownPeerId: () => own.peerId,
       hasRecord,
       periodMs: () => periodMs,
       file: {
