@@ -24,7 +24,8 @@ export async function startKeepLab(
   const diskOf = (index: number) => join(path, String(index))
   for (let index = 0; index < (options.nodes ?? 3); index++)
     await mountDisk(diskOf(index), undo, options.diskBytes)
-  const settings = { resolveTags: 'current', private: 'credentials', keepUsed: { enabled: true } }
+  // The nodes stand for Kubernetes nodes, although they have no kubelet.
+  const settings = { keepUsed: { enabled: true }, public: { duringOutage: false } }
   const lab = await startLab({
     cri: true,
     diskOf,
