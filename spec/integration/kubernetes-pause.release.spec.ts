@@ -1,11 +1,18 @@
 import assert from 'node:assert/strict'
 import { describe } from 'node:test'
-import { kept, nextVersion, skip, useLab } from './kubernetes/release-lab.ts'
+import { kept, lastVersion, nextVersion, skip, useLab } from './kubernetes/release-lab.ts'
 
 describe('the life of a release', { skip }, () => {
   const step = useLab('helm')
 
-  step('upgrades 0.11.0', async ({ plugin, assertRuns }) => {
+  step('upgrades the last release, and rolls back to it', async ({ plugin, assertRuns }) => {
+    await plugin('install')
+    await assertRuns(nextVersion)
+    await plugin('rollback')
+    await assertRuns(lastVersion)
+  })
+
+  step('upgrades again', async ({ plugin, assertRuns }) => {
     await plugin('install')
     await assertRuns(nextVersion)
     await plugin(`spread ${kept} --pin 1h`)
@@ -43,7 +50,7 @@ describe('the life of a release', { skip }, () => {
     assert.match(await plugin('rollback'), /upload\.rate: "120MiB\/s".*limits\.memory: "600Mi"/s)
     await assertPaused()
     const { program, resources } = await values()
-    assert.deepEqual([program.version, resources], ['0.11.0', undefined])
+    assert.deepEqual([program.version, resources], [lastVersion, undefined])
   })
 
   step('stays paused in an upgrade', async ({ plugin, values, assertPaused }) => {
