@@ -73,13 +73,10 @@ describe('an installation from a directory', { skip: 'missing' in programs && pr
     await shell(`${write} --set podLabels.team=platform`)
     assert.equal(await shell('kubectl get namespace starling --ignore-not-found'), '')
     const values = parse(await shell(`cat ${dir}/values.yaml`))
-    assert.partialDeepStrictEqual(values, {
-      private: 'credentials',
-      resolveTags: 'current',
-      ports: { p2p: 5011 },
-    })
+    assert.partialDeepStrictEqual(values, { ports: { p2p: 5011 } })
+    assert.match(await shell(`cat ${dir}/agent/starling.yaml`), /private: credentials.*resolveTags: current/s)
     await shell(`kubectl apply -k ${dir}`)
-    assert.ok(!(await problemsAfterRollout()).includes('TAGS_UNCHECKED'))
+    await problemsAfterRollout()
     await runPod(cluster, 'before', { image: app, on: cluster.machines[0] ?? assert.fail() })
   })
 
@@ -101,13 +98,17 @@ describe('an installation from a directory', { skip: 'missing' in programs && pr
     const [oldKeys, oldParts] = [await keys(), await storedParts()]
     await shell(`cp -RL ${dirname(dirname(await builtBin()))} next; echo next >next/lib/marker`)
     const plan = await shell(
-      `${write.replace('kubectl starling', 'next/bin/kubectl-starling')} --set resolveTags=`,
+      `${write.replace('kubectl starling', 'next/bin/kubectl-starling')} --set resolveTags=true`,
     )
     test.diagnostic(plan)
-    assert.match(plan, /resolveTags: "current"/)
+    assert.match(plan, /resolveTags: not set → true/)
     assert.deepEqual(await storedParts(), oldParts)
     await shell(`kubectl apply --server-side --force-conflicts -k ${dir}\n${apply}`)
-    assert.ok((await problemsAfterRollout()).includes('TAGS_UNCHECKED'))
+    await problemsAfterRollout()
+    assert.match(
+      await shell('kubectl exec -n starling daemonset/starling -- cat /etc/starling/config.yaml'),
+      /^resolveTags: true$/m,
+    )
     assert.deepEqual(
       [await keys(), (await storedParts()).filter((name) => oldParts.includes(name))],
       [oldKeys, []],

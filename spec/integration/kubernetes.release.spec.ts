@@ -28,10 +28,12 @@ import { projectDir } from '../support/project.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { htpasswd, pullSecret as secret } from '../support/upstream-registry.ts'
 import { helmKeysTests } from './kubernetes/helm-keys.ts'
+import { helmUpgradeTests } from './kubernetes/helm-upgrades.ts'
 import { installerUpgradeTests } from './kubernetes/installer-upgrade.ts'
 import { kubeletModeTests } from './kubernetes/kubelet-mode.ts'
 import { newNodeTests } from './kubernetes/new-node.ts'
 import { prePullTests } from './kubernetes/pre-pull.ts'
+import { seedRiskyImages } from './kubernetes/safe-defaults.ts'
 
 const programs = await findKubernetes()
 const certsDir = '/etc/containerd/certs.d'
@@ -114,7 +116,13 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await allShare(cluster)
   })
 
+  it('protects private images and checks tags with its defaults', async () => {
+    const assertSafe = await seedRiskyImages(cluster, 5447)
+    await assertSafe()
+  })
+
   helmKeysTests(() => cluster)
+  helmUpgradeTests(() => cluster)
 
   it('pre-pulls an image onto every node with starling spread in a pod', async () => {
     const image = 'registry.test/team/next:1'
@@ -203,7 +211,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await kubectl('create', 'secret', 'docker-registry', 'pull', ...login)
     await installChart(cluster, '--set', `private={${place}}`)
     for (const node of cluster.machines) {
-      const isPrivate = async () => ((await starling(node, 'status')) as StatusView).private !== undefined
+      const isPrivate = async () => String(((await starling(node, 'status')) as StatusView).private?.images).includes(place)
       await eventually(isPrivate, {
         timeoutMs: 120_000,
         intervalMs: 500,

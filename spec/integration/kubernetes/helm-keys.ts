@@ -1,23 +1,16 @@
 import assert from 'node:assert/strict'
-import { mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { gunzipSync } from 'node:zlib'
 import { eventually } from '../../support/eventually.ts'
 import { chart, clusterValues } from '../../support/kube/chart.ts'
 import type { KubeCluster } from '../../support/kube/cluster.ts'
 import { runOrFail } from '../../support/processes.ts'
-import { projectDir } from '../../support/project.ts'
-import { skipWithoutReleased } from '../../support/released.ts'
 import { starlingBin } from '../../support/starling-program.ts'
 
 type Keys = Readonly<Record<string, string>>
 
-/** The first and the last commit whose chart rendered the keys. */
-const releasedCharts = { helm3: 'adbf077', helm: '9a04654' } as const
-
 /** A release in its own namespace. Its pods stay pending, because the main release has their host ports. */
-function releaseIn(cluster: KubeCluster, program: 'helm' | 'helm3', namespace: string) {
+export function releaseIn(cluster: KubeCluster, program: 'helm' | 'helm3', namespace: string) {
   const { control } = cluster
   const kubectl = (...args: readonly string[]) => control.kubectl('--namespace', namespace, ...args)
   const secret = () => kubectl('get', 'secret', 'starling-authority', '-o', 'json')
@@ -41,12 +34,11 @@ function releaseIn(cluster: KubeCluster, program: 'helm' | 'helm3', namespace: s
       ),
     keys: async (): Promise<Keys> =>
       (await control.get<{ data: Keys }>(`namespaces/${namespace}/secrets/starling-authority`)).data,
-    /** Applies one rotation step, and returns the command's notes. */
+    /** Applies one rotation step. */
     async rotate() {
       const words = [starlingBin, 'trust', 'secret', '--rotate']
-      const { stdout, stderr } = await runOrFail(process.execPath, words, { input: await secret() })
+      const { stdout } = await runOrFail(process.execPath, words, { input: await secret() })
       await control.apply(stdout)
-      return stderr
     },
     /** The number of revisions in Helm's storage that contain one of these keys. */
     async revisionsWith(keys: Keys) {
@@ -59,16 +51,6 @@ function releaseIn(cluster: KubeCluster, program: 'helm' | 'helm3', namespace: s
   }
 }
 
-async function extractChart({ dir }: KubeCluster, commit: string): Promise<string> {
-  const target = join(dir, commit)
-  await mkdir(target)
-  await runOrFail('git', ['archive', '--output', `${target}.tar`, `${commit}:deploy/helm/starling`], {
-    cwd: projectDir,
-  })
-  await runOrFail('tar', ['-xf', `${target}.tar`, '-C', target])
-  return target
-}
-
 /** Tests of the keys across Helm operations. They need a running release in the namespace `starling`. */
 export function helmKeysTests(getCluster: () => KubeCluster): void {
   describe('and its keys', { concurrency: true }, () => {
@@ -77,7 +59,12 @@ export function helmKeysTests(getCluster: () => KubeCluster): void {
       const { helm, kubectl, keys } = releaseIn(cluster, 'helm', 'tenant')
       await kubectl('create', 'namespace', 'tenant')
       await kubectl('create', 'rolebinding', 'tenant', '--clusterrole=admin', '--user=tenant')
-      const values = [...clusterValues(cluster), '--set', 'priorityClassName=', '--kube-as-user=tenant']
+      const values = [
+        ...clusterValues(cluster),
+        '--set',
+        'priorityClassName=,public.duringOutage=false',
+        '--kube-as-user=tenant',
+      ]
       await helm('install', 'starling', chart, ...values)
       await eventually(keys, { timeoutMs: 90_000, intervalMs: 1000, what: 'the Job creates the Secret' })
       await helm('upgrade', 'starling', chart, ...values)
@@ -100,7 +87,7 @@ export function helmKeysTests(getCluster: () => KubeCluster): void {
           intervalMs: 500,
           what: 'the Job creates the Secret',
         })
-        await install(chart, '--set', 'private=registry.test')
+        await install(chart, '--set', 'resolveTags=false')
         assert.deepEqual(await keys(), first)
         await rotate()
         const rotated = await keys()
@@ -115,38 +102,6 @@ export function helmKeysTests(getCluster: () => KubeCluster): void {
           await kubectl('get', 'jobs,roles', '-o', 'name'),
           'role.rbac.authorization.k8s.io/starling\n',
         )
-        await helm('uninstall', 'starling')
-        assert.deepEqual(await keys(), rotated)
-      })
-
-      it(`${name} keeps the keys of a released chart, and the notes remove them from its history`, {
-        skip: skipWithoutReleased(),
-      }, async () => {
-        const cluster = getCluster()
-        const { helm, kubectl, install, keys, rotate, revisionsWith } = releaseIn(
-          cluster,
-          program,
-          `${program}-old`,
-        )
-        const released = await extractChart(cluster, releasedCharts[program])
-        await install(released)
-        const first = await keys()
-        await kubectl('annotate', 'secret', 'starling-authority', 'helm.sh/resource-policy-')
-        await assert.rejects(install(chart), /kubectl annotate/)
-        await kubectl('annotate', 'secret', 'starling-authority', 'helm.sh/resource-policy=keep')
-        const notes = await install(chart, '--reuse-values')
-        assert.deepEqual(await keys(), first)
-        assert.equal(await revisionsWith(first), 1)
-
-        const [, remedy = ''] = /kubectl (delete secret .*owner=helm.*)/.exec(notes) ?? []
-        assert.ok((await rotate()).replace(/\s+/g, ' ').includes(remedy))
-        const rotated = await keys()
-        await cluster.control.kubectl(...remedy.replaceAll("'", '').split(' '))
-        assert.equal(await revisionsWith(first), 0)
-        await assert.rejects(helm('rollback', 'starling', '1'))
-        // The manual's way back to an earlier chart.
-        await install(released, '--set', 'trust.existingSecret=starling-authority')
-        assert.equal(await revisionsWith(rotated), 0)
         await helm('uninstall', 'starling')
         assert.deepEqual(await keys(), rotated)
       })

@@ -18,10 +18,10 @@ import type { KubeMachine } from '../../support/kube/machine.ts'
 import type { KubePrograms } from '../../support/kube/programs.ts'
 import { failingOutput, openWorkstation, type Shell } from '../../support/kube/workstation.ts'
 import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { seedRiskyImages } from './safe-defaults.ts'
 import { unusualNodeTests } from './unusual-nodes.ts'
 
-/** The last release without the installer. */
-const release = { commit: 'ad914ed2', image: 'localhost/starling:0.6.0' }
+const releasedImage = 'localhost/starling:0.14.0'
 
 /** Tests of the installer on plain containerd, for running nodes without a release. The registry must have `pulled`. */
 export function installerUpgradeTests(
@@ -29,7 +29,7 @@ export function installerUpgradeTests(
   programs: KubePrograms,
   pulled: string,
 ): void {
-  describe('through the installer, with Helm 3', { skip: skipWithoutReleased(release.commit) }, () => {
+  describe('through the installer, with Helm 3', { skip: skipWithoutReleased() }, () => {
     let shell: Shell
     const values = async () => JSON.parse(await shell('helm get values starling -n starling -o json'))
     const install = `kubectl starling install --node-image ${registryName}/mirror/node`
@@ -45,23 +45,28 @@ export function installerUpgradeTests(
       )
     })
 
-    it("upgrades 0.6.0 without a failed pull, keeps its values, and trusts the nodes' company CA", async () => {
+    it("upgrades a plain Helm release of 0.14.0 without a failed pull, keeps its values, adopts the safe defaults, and trusts the nodes' company CA", async () => {
       const cluster = getCluster()
       const [first, second] = cluster.machines as [KubeMachine, KubeMachine]
-      const bin = await releasedBin(release.commit)
-      await importImage(cluster.machines, release.image, await starlingImage(bin))
+      const bin = await releasedBin()
+      await importImage(cluster.machines, releasedImage, await starlingImage(bin))
       await shell(`helm install starling ${join(bin, '../../deploy/helm/starling')} -n starling --create-namespace \\
-        --set image.repository=localhost/starling,private=credentials,config.log.level=warn`)
+        --set image.repository=localhost/starling,config.log.level=warn`)
       await cluster.registry.store('mirror/node', parseReference(nodeReference).tag ?? '', await nodeImage())
       await allShare(cluster)
       for (const node of cluster.machines)
         await node.type('cp', join(cluster.dir, 'ca.crt'), '/etc/ssl/certs/company.pem')
 
-      await whilePulling(second, pulled, async () => void (await shell(install)))
-      assert.partialDeepStrictEqual(await values(), {
-        private: 'credentials',
-        config: { log: { level: 'warn' } },
+      const assertSafe = await seedRiskyImages(cluster, 5448)
+
+      await whilePulling(second, pulled, async () => {
+        assert.match(
+          await shell(install),
+          /^new defaults:.*private: not set → "credentials".*resolveTags: not set → "current"/ms,
+        )
       })
+      assert.deepEqual((await values()).config, { log: { level: 'warn' } })
+      await assertSafe()
       const image = `${registryName}/team/open:1`
       await pushImage(cluster.registry, 'team/open:1', await sleepingImage('open'))
       await first.pull(image)

@@ -60,11 +60,8 @@ export function installedReleaseTests(getCluster: () => KubeCluster, shell: Shel
     JSON.parse(await getCluster().control.helm('get', 'values', 'starling', ...inStarling, '-o=json'))
 
   it("keeps the nodes' policy and credentials, and the test image, out of the release", async () => {
-    const { mirrors, registryConfigs, config, private: mode } = await values()
-    assert.deepEqual(
-      [mirrors, registryConfigs, config, mode],
-      [{ '*': {} }, undefined, undefined, 'credentials'],
-    )
+    const { mirrors, registryConfigs, config } = await values()
+    assert.deepEqual([mirrors, registryConfigs, config], [{ '*': {} }, undefined, undefined])
     assert.ok(!(await shell('helm get all starling -n starling')).includes(nodeCredential))
     assert.doesNotMatch(await nodes()[0].type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q'), /install-check/)
   })

@@ -6,9 +6,9 @@ import { sleepingImage } from '../../support/kube/images.ts'
 import { writeOciArchive } from '../../support/oci-files.ts'
 import { certsDir, mirrorEntry, nextVersion, skip, useLab, waiting } from './release-lab.ts'
 
-/** From the manual of 0.11.0. */
+/** Pauses the pods without the plugin and the chart. */
 const offPatch = (value: '"true"' | 'null') =>
-  `kubectl patch daemonset starling -n starling -p '{"spec": {"template": {"spec": {"nodeSelector": {"starling-off": ${value}}}}}}'`
+  `kubectl patch daemonset starling -n starling -p '{"spec": {"template": {"spec": {"nodeSelector": {"starling/paused": ${value}}}}}}'`
 
 /** Each version of Helm has its own spec file, because both together would exceed the timeout of one. */
 export const pauseFaultTests = (helm: 'helm' | 'helm3') =>

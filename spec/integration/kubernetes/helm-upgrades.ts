@@ -1,0 +1,104 @@
+import assert from 'node:assert/strict'
+import { cp, readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, it } from 'node:test'
+import { parse } from 'yaml'
+import { eventually } from '../../support/eventually.ts'
+import { chart } from '../../support/kube/chart.ts'
+import type { KubeCluster } from '../../support/kube/cluster.ts'
+import { runOrFail } from '../../support/processes.ts'
+import { projectDir } from '../../support/project.ts'
+import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { releaseIn } from './helm-keys.ts'
+
+const waiting = { timeoutMs: 90_000, intervalMs: 1000 }
+const releasedChart = async () => join(await releasedBin(), '../../deploy/helm/starling')
+
+/** Tests of upgrades with Helm alone. They need a running release in the namespace `starling`, whose ports keep their pods pending. */
+export function helmUpgradeTests(getCluster: () => KubeCluster): void {
+  for (const program of ['helm3', 'helm'] as const)
+    describe(`and its upgrades with ${program}`, { skip: skipWithoutReleased() }, () => {
+      function open(name: string) {
+        const namespace = `${program}-${name}`
+        const release = releaseIn(getCluster(), program, namespace)
+        const file = async (key: string) =>
+          parse(atob(JSON.parse(await release.kubectl('get', 'secret', 'starling', '-o=json')).data[key]))
+        return {
+          ...release,
+          namespace,
+          file,
+          upgrade: (...args: readonly string[]) => release.helm('upgrade', 'starling', chart, ...args),
+          async rules() {
+            const config = await file('config.yaml')
+            return [config.private, config.resolveTags, config.public.duringOutage, config.keepUsed.enabled]
+          },
+        }
+      }
+
+      it('adopts the new defaults, unless the operator has or may have chosen a value', async () => {
+        const { helm, install, upgrade, rules } = open('defaults')
+        const safe = ['credentials', 'current', 'namespaces', true]
+        await install(await releasedChart())
+        for (const flags of [[], ['--reset-then-reuse-values']]) {
+          assert.doesNotMatch(await upgrade(...flags), /WARNING: --reuse-values/)
+          assert.deepEqual(await rules(), safe)
+          await helm('rollback', 'starling', '1')
+        }
+        assert.match(await upgrade('--reuse-values'), /off: hostCAs, keepUsed, public\.duringOutage/)
+        assert.deepEqual(await rules(), ['credentials', 'current', false, false])
+        await upgrade('--reset-then-reuse-values')
+        assert.deepEqual(await rules(), safe)
+
+        await install(
+          await releasedChart(),
+          '--set-json=private=[]',
+          '--set=resolveTags=true,keepUsed.enabled=false',
+        )
+        await upgrade('--reuse-values')
+        assert.deepEqual(await rules(), [[], true, false, false])
+        await upgrade('--reset-then-reuse-values')
+        assert.deepEqual(await rules(), [[], true, 'namespaces', false])
+        await helm('uninstall', 'starling')
+      })
+
+      it('refuses removed settings, and deletes them with the options that it prints', async () => {
+        const { helm, install, upgrade, rules, file } = open('removed')
+        await install(
+          await releasedChart(),
+          '--set=private=auto,resolveTags.a\\.test=fresh,config.transfer.mode=proxy,config.transfer.metered=true',
+          '--set-json=mirrors={"*": null, "a.test": {}}',
+        )
+        const message = await upgrade('--reuse-values').then(() => assert.fail('upgraded'), String)
+        const options = [...message.matchAll(/--set '(\S+=null)'/g)].map(([, option]) => `--set=${option}`)
+        assert.equal(options.length, 4, message)
+        await upgrade('--reset-then-reuse-values', ...options)
+        assert.deepEqual((await rules()).slice(0, 2), ['credentials', { '*': 'current' }])
+        assert.deepEqual((await file('config.yaml')).transfer, { metered: true })
+        assert.deepEqual((await file('registries.yaml')).mirrors, { 'a.test': {} })
+        await helm('uninstall', 'starling')
+      })
+
+      it('refuses a release before 0.14.0 until it is paused, and its keys are protected', async () => {
+        const { dir, control } = getCluster()
+        const { helm, kubectl, install, upgrade, keys, namespace } = open('paused')
+        const old = join(dir, namespace)
+        await cp(await releasedChart(), old, { recursive: true })
+        const file = join(old, 'Chart.yaml')
+        await writeFile(file, (await readFile(file, 'utf8')).replaceAll('0.14.0', '0.13.0'))
+        await install(old)
+        const first = await eventually(keys, waiting)
+        await assert.rejects(upgrade(), /0\.13\.0 is running.*kubectl-starling pause/)
+
+        const env = { PATH: process.env.PATH, HOME: dir, KUBECONFIG: control.kubeconfig }
+        const plugin = join(projectDir, 'bin/kubectl-starling')
+        await runOrFail(plugin, ['pause', '-n', namespace], { env, timeoutMs: 180_000 })
+        await kubectl('annotate', 'daemonset', 'starling', 'starling/keys-outside-release-')
+        await kubectl('annotate', 'secret', 'starling-authority', 'helm.sh/resource-policy-')
+        const message = await upgrade().then(() => assert.fail('upgraded'), String)
+        await control.kubectl(...(/kubectl (annotate .*=keep)/.exec(message)?.[1] ?? message).split(' '))
+        await upgrade()
+        assert.deepEqual(await keys(), first)
+        await helm('uninstall', 'starling')
+      })
+    })
+}
