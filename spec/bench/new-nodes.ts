@@ -100,7 +100,8 @@ async function measure(
       isInstalled = true
     }
     await lab.deploy()
-    const bootConfig = setup === 'boot' ? await lab.shell('kubectl starling boot-config') : undefined
+    const bootConfig =
+      setup === 'boot' ? await lab.shell('kubectl starling boot-config --private-images') : undefined
     if (isInstalled) await lab.untilProtected()
     for (const one of own) {
       const samples: Sample[] = []

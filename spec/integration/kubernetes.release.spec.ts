@@ -211,7 +211,8 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await kubectl('create', 'secret', 'docker-registry', 'pull', ...login)
     await installChart(cluster, '--set', `private={${place}}`)
     for (const node of cluster.machines) {
-      const isPrivate = async () => String(((await starling(node, 'status')) as StatusView).private?.images).includes(place)
+      const isPrivate = async () =>
+        String(((await starling(node, 'status')) as StatusView).private?.images).includes(place)
       await eventually(isPrivate, {
         timeoutMs: 120_000,
         intervalMs: 500,

@@ -27,7 +27,8 @@ mirrors: {}
 registryEndpoints: {}
 # The configs section of registries.yaml: registry credentials and TLS settings. It is stored in a Secret.
 registryConfigs: {}
-# Trust the CAs of each node's operating system and hosts.toml files. An init container copies them from a read-only mount of the host.
+# Trust the CAs of each node's operating system and hosts.toml files, and use the proxy of containerd's systemd service. An init
+# container copies them from a read-only mount of the host.
 hostCAs: true
 # Regular expressions for registry/repository:tag. Matching images are neither advertised nor served.
 excludeReferences: []

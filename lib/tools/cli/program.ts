@@ -1,6 +1,7 @@
 import { Command, CommanderError } from 'commander'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { adviseForProcess } from '../../base/system/deployment-kind.ts'
+import { adoptHostProxy } from '../../base/system/host-proxy-file.ts'
 import { version } from '../../base/system/version.ts'
 import { type CliContext, exitCodeOf, exitCodes } from './context.ts'
 import { pointToOwnHelp, requireKnownCommand } from './usage-errors.ts'
@@ -30,6 +31,7 @@ export async function runProgram(
   argv: readonly string[],
   context: CliContext,
 ): Promise<void> {
+  adoptHostProxy(process.env)
   adviseForProcess()
   pointToOwnHelp(program, context)
   const words = argv[0] === 'help' ? [...argv.slice(1), '--help'] : argv

@@ -6,8 +6,10 @@ import { rootCertificates } from 'node:tls'
 import { readContainerdFiles } from '../../../lib/adapters/containerd-config/containerd-config.ts'
 import { pullsInParallel } from '../../../lib/adapters/containerd-config/soci.ts'
 import { readHostCa } from '../../../lib/base/system/host-ca-files.ts'
+import { adoptHostProxy, saveHostProxy } from '../../../lib/base/system/host-proxy-file.ts'
 import { copyHostCas } from '../../../lib/tools/cluster-installer/pod/host-cas.ts'
 import { onHost } from '../../../lib/tools/cluster-installer/pod/host-files.ts'
+import { readHostProxy } from '../../../lib/tools/cluster-installer/pod/host-proxy.ts'
 import { isSharedMount, noContainerd } from '../../../lib/tools/cluster-installer/pod/inspect.ts'
 import { embeddedTable } from '../../adapters/hosts-toml/k3s-model.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
@@ -89,4 +91,58 @@ it('reports a socket that a policy denies, and advises no other', () => {
       noContainerd(['/a', '/b'], new Map([['/b', error]])).format(),
     )?.[0]
   assert.deepEqual([settingOf(denied), settingOf(new Error())], ['seLinuxOptions', 'containerd.socket'])
+})
+
+/** The processes of a container whose shim belongs to this unit. */
+const runBy = (unit: string) => ({
+  'proc/self': '-> 30',
+  'proc/30/cgroup': '0::/\n',
+  'proc/30/status': 'Pid:\t30\nPPid:\t20\n',
+  'proc/20/cgroup': `0::/../../system.slice/${unit}\n`,
+})
+
+it("finds containerd's proxy in its unit, with systemd's precedence", async () => {
+  await using host = await hostWith({
+    ...runBy('containerd.service'),
+    'etc/systemd/system.conf.d/proxy.conf':
+      '[Manager]\nDefaultEnvironment="no_proxy=.a.test" HTTP_PROXY=http://default',
+    'usr/lib/systemd/system/containerd.service': '[Service]\nEnvironment=NO_PROXY=discarded\n',
+    'usr/lib/systemd/system/containerd.service.d/proxy.conf': 'Environment=NO_PROXY=hidden',
+    'etc/systemd/system/containerd.service.d/proxy.conf':
+      'Environment=\n#Environment=NO_PROXY=comment\nEnvironment="HTTPS_PROXY=http://me:a%%40b@proxy:1" \\\n  HTTP_PROXY="http://proxy:2" TOKEN=a',
+    'etc/systemd/system/containerd.service.d/zz.conf.bak': 'Environment=NO_PROXY=backup',
+    'etc/systemd/system/docker.service': 'Environment=NO_PROXY=docker',
+  })
+  assert.deepEqual(await readHostProxy(host.path), {
+    HTTPS_PROXY: 'http://me:a%40b@proxy:1',
+    HTTP_PROXY: 'http://proxy:2',
+    NO_PROXY: '.a.test',
+  })
+})
+
+it('finds the proxy that RKE2 passes to containerd, and none without a service', async () => {
+  await using host = await hostWith({
+    ...runBy('rke2-agent.service'),
+    'usr/local/lib/systemd/system/rke2-agent.service':
+      'EnvironmentFile=-/etc/default/%N\nEnvironmentFile=-/etc/missing',
+    'etc/default/rke2-agent': "HTTPS_PROXY=http://all\nCONTAINERD_HTTPS_PROXY='http://pulls'\nRKE2_TOKEN=a\n",
+  })
+  assert.deepEqual(await readHostProxy(host.path), { HTTPS_PROXY: 'http://pulls' })
+  await using other = await hostWith(runBy('runtime'))
+  assert.deepEqual(await readHostProxy(other.path), {})
+})
+
+it("uses containerd's proxy unless the operator has set a variable", async () => {
+  await using dir = await tempFolder('proxy')
+  await saveHostProxy(dir.path, { HTTPS_PROXY: 'http://proxy' })
+  const proxyWith = (own: NodeJS.ProcessEnv) => {
+    const env: NodeJS.ProcessEnv = { STARLING_HOST_CA_DIR: dir.path, ...own }
+    adoptHostProxy(env)
+    return env.HTTPS_PROXY
+  }
+  assert.deepEqual([{}, { https_proxy: '' }, { NO_PROXY: '*' }].map(proxyWith), [
+    'http://proxy',
+    undefined,
+    undefined,
+  ])
 })

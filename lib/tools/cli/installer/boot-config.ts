@@ -9,7 +9,7 @@ interface Options {
   readonly namespace: string
   readonly format?: BootFormat
   readonly address?: string
-  readonly publicOnly?: true
+  readonly privateImages?: true
   readonly revoke?: true
 }
 
@@ -39,9 +39,22 @@ export function addBootConfig(program: Command, context: CliContext): void {
       '--address <host[:port]>',
       'a load balancer or a lasting node (default: the NodePort on 127.0.0.1)',
     )
-    .option('--public-only', 'use a key that reads no private images')
+    .option(
+      '--private-images',
+      'print a key that also reads private images, so that new nodes need no registry traffic for them; only if no pod can read the user data',
+    )
     .addOption(
-      new Option('--revoke', 'revoke all boot keys instead').conflicts(['format', 'address', 'publicOnly']),
+      new Option('--public-only', 'print a key that reads no private images (default)').conflicts(
+        'privateImages',
+      ),
+    )
+    .addOption(
+      new Option('--revoke', 'revoke all boot keys instead').conflicts([
+        'format',
+        'address',
+        'privateImages',
+        'publicOnly',
+      ]),
     )
     .addHelpText(
       'after',
@@ -60,7 +73,7 @@ export function addBootConfig(program: Command, context: CliContext): void {
       const settings = { namespace: options.namespace, timeout: '10m', usesHelm: false }
       await runInstaller(messages, kubectlOptions, settings, async (session) => {
         if (options.revoke) return session.report(revocationText((await revokeBootKeys(session)).length))
-        const kind = options.publicOnly ? 'public' : 'full'
+        const kind = options.privateImages ? 'full' : 'public'
         const output = await createBootConfig(session, { format: options.format, address, kind })
         context.write(output.text)
         session.warn(output.warnings)
@@ -74,16 +87,17 @@ const revocationText = (count: number) =>
     ? 'There is no boot key to revoke.'
     : `Revoked all boot keys. The nodes refuse them within two minutes, and new nodes then pull from their registries. For a new key, run ${advice.plugin('boot-config')}`
 
-function notesOf({ format, bypassing }: BootOutput, { publicOnly }: Options): string[] {
+function notesOf({ format, bypassing }: BootOutput, { privateImages }: Options): string[] {
   const bypass = bypassing.includes('*')
     ? 'warning: the tested nodes have a _default of their own. On such a node, all registries bypass the boot entry.'
     : `These registries have their own settings on the tested nodes, so they bypass the boot entry: ${someOf(bypassing, 50)}.`
-  const access = publicOnly
-    ? "the cluster's public images"
-    : "the cluster's images, including private ones by their digest"
+  const access = privateImages
+    ? "The key reads all of the cluster's images, including private ones by their digest and without a pull secret. Any pod that can read the user data, as through a cloud's metadata service, gets that access. To prevent it, omit --private-images."
+    : "The key reads only the cluster's public images, so a new node downloads private ones from their registry until its Starling runs. If no pod can read the user data, --private-images saves that traffic, with a key that reads every image."
   return [
     uses[format],
     ...(bypassing.length > 0 ? [bypass] : []),
-    `The output is a secret: its key reads ${access}. To revoke it, run ${advice.plugin('boot-config --revoke')}`,
+    access,
+    `The output is a secret. To revoke its key, run ${advice.plugin('boot-config --revoke')}`,
   ]
 }

@@ -1,5 +1,6 @@
 import { json } from 'node:stream/consumers'
 import type { Command } from 'commander'
+import { saveHostProxy } from '../../../base/system/host-proxy-file.ts'
 import { hostRoot } from '../../cluster-installer/plan/task-pods.ts'
 import type { BootProbe } from '../../cluster-installer/pod/probe-boot.ts'
 import { type CliContext, defaultConfigFile } from '../context.ts'
@@ -21,6 +22,8 @@ export function addPodSteps(program: Command, context: CliContext): void {
   step('copy-cas <certs-dir> <target>').action(async (certsDir: string, target: string) => {
     const { copyHostCas } = await import('../../cluster-installer/pod/host-cas.ts')
     for (const line of await copyHostCas(hostRoot, certsDir, target)) context.note(`warning: ${line}`)
+    const { readHostProxy } = await import('../../cluster-installer/pod/host-proxy.ts')
+    await saveHostProxy(target, await readHostProxy(hostRoot))
   })
   step('withdraw').action(async () => {
     const { withdrawStoppedAgent } = await import('../../cluster-installer/pod/withdraw.ts')

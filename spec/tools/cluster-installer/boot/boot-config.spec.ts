@@ -68,9 +68,13 @@ changes('kubectl starling boot-config', 'prints the same key until it is revoked
   assert.equal((await cluster.run(t, 'boot-config')).stdout, first.stdout)
   assert.ok(!cluster.changes.includes('replace starling-boot'))
 
-  const other = await cluster.run(t, 'boot-config', '--public-only', '--address=Mirror.example.com')
+  const other = await cluster.run(t, 'boot-config', '--private-images', '--address=Mirror.example.com')
   assert.match(other.stdout, /https:\/\/mirror\.example\.com:5005\//)
-  assert.match(new X509Certificate(other.stdout).subject, /CN=starling-boot-public/)
+  const isPublic = ({ stdout }: typeof first) =>
+    /CN=starling-boot-public/.test(new X509Certificate(stdout).subject)
+  assert.deepEqual([first, other].map(isPublic), [true, false])
+  assert.match(first.output, /private ones from their registry.*--private-images/)
+  assert.match(other.output, /Any pod that can read the user data/)
   assert.ok(new X509Certificate(secretFile(cluster, 'tls.crt')).checkHost('mirror.example.com'))
   assert.deepEqual([first.stdout, other.stdout].map(isAccepted), [true, true])
 
@@ -114,6 +118,7 @@ const refusals: readonly (readonly [string, Setup, string[], RegExp])[] = [
     [],
     /PLATFORM_UNSUPPORTED/,
   ],
+  ['both kinds of key', {}, ['--private-images', '--public-only'], /--private-images/],
   ['to revoke one kind of key', {}, ['--revoke', '--public-only'], /--revoke/],
 ]
 for (const [name, setup, options, expected] of refusals)
@@ -132,7 +137,7 @@ it('creates no Secret without the chart value, or for a revocation', async (t) =
 
 it('names the registries that bypass the entry, and a public key that reads everything', async (t) => {
   const cluster = clusterWith({ probes: [{ registries: ['harbor.test'], hasPrivateImages: false }] })
-  const { output, stdout } = await cluster.run(t, 'boot-config', '--public-only')
+  const { output, stdout } = await cluster.run(t, 'boot-config')
   assert.match(output.replace(stdout, ''), /PRIVATE_NOT_SET.*harbor\.test/s)
 })
 
