@@ -74,6 +74,19 @@ for (const name of ['helm', 'helm3'] as const) {
       assert.match(stderr, /--reset-then-reuse-values/)
     })
 
+    it('mirror only the listed registries, or all registries by default', async () => {
+      const namesWith = async (values: object) =>
+        Object.keys((await fileWith('registries.yaml', values)).mirrors)
+      for (const values of [{}, { mirrors: { '*': {} } }, { mirrors: { '*': null } }])
+        assert.deepEqual(await namesWith(values), ['*'])
+      assert.deepEqual(await namesWith({ mirrors: { 'docker.io': {} } }), ['docker.io'])
+      assert.deepEqual(await namesWith({ mirrors: null }), [])
+      assert.match(
+        (await render({ mirrors: { '*': null, 'docker.io': null } })).stderr,
+        /"\*" without a value/,
+      )
+    })
+
     it("get a preset's endpoints only for registries that are shared, not blocked, and have none", async () => {
       const preset = `--values=${join(projectDir, 'deploy/helm/starling/presets/bottlerocket.yaml')}`
       const mirrorsWith = async (values: object, ...args: readonly string[]) =>

@@ -227,21 +227,6 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     assert.equal((await onEks('trust.certificates=kubelet,trust.kubelet.clientCert=/pki/own.pem')).code, 0)
   })
 
-  it('mirrors only the listed registries, or all registries by default', async () => {
-    const mirrorsWith = async (...args: string[]) => {
-      const files = parse((await render(...args)).stdout).find(({ stringData }) => stringData !== undefined)
-      const { mirrors } = parseRegistries(files?.stringData?.['registries.yaml'] ?? '', 'registries.yaml')
-      return mirrors.wildcard ? ['*', ...mirrors.names] : mirrors.names
-    }
-    assert.deepEqual(await mirrorsWith(), ['*'])
-    assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": {}}'), ['*'])
-    assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"docker.io": {}}'), ['docker.io'])
-    assert.deepEqual(await mirrorsWith('--set-json', 'mirrors={"*": null}'), ['*'])
-    const ambiguous = await render('--set-json', 'mirrors={"*": null, "docker.io": null}')
-    assert.match(ambiguous.stderr, /"\*" without a value/)
-    assert.deepEqual(await mirrorsWith('--set', 'mirrors=null'), [])
-  })
-
   it('takes the {} of --set as a registry without settings', async () => {
     const { stdout } = await render('--set', 'mirrors.a\\.test={},registryConfigs.a\\.test={}')
     const text = parse(stdout).find(({ stringData }) => stringData)?.stringData?.['registries.yaml'] ?? ''

@@ -1,17 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-results.ts'
-import type { RegistryFile } from '../../../lib/adapters/hosts-toml/registry-blocks.ts'
 import { removedSettings } from '../../../lib/base/config/removed-settings.ts'
 import { adviseFor } from '../../../lib/base/core/advice.ts'
 import { mirrorBypassed, warning, wrong } from '../../../lib/base/core/check-line.ts'
 import { valuesText } from '../../../lib/tools/cli/installer/text.ts'
-import { readNode } from '../../../lib/tools/cluster-installer/plan/distribution.ts'
-import type {
-  InstallFacts,
-  InstallFinding,
-  NodeInspection,
-} from '../../../lib/tools/cluster-installer/plan/facts.ts'
 import { droppedRegistries } from '../../../lib/tools/cluster-installer/plan/mirror-values.ts'
 import { inspectionRequest, planInstall } from '../../../lib/tools/cluster-installer/plan/plan.ts'
 import {
@@ -19,54 +12,22 @@ import {
   type ChartValues,
   withRemovalMarks,
 } from '../../../lib/tools/cluster-installer/plan/values.ts'
-import { readChart } from '../../../lib/tools/cluster-installer/release.ts'
 import { errorWith } from '../../support/errors.ts'
 import { fc } from '../../support/fast-check.ts'
+import {
+  chart,
+  codes,
+  embedded,
+  factsOf,
+  healthy,
+  nodeWith,
+  pathsIn,
+  plan,
+  program,
+  release,
+} from './plan-facts.ts'
 
 adviseFor({ namespace: 'starling' })
-const chart = await readChart()
-const program = { digest: 'a'.repeat(64), parts: 2, version: '1.2.3' }
-const pathsIn = (dataDir: string) => ({
-  socket: '/run/k3s/containerd/containerd.sock',
-  contentPath: `${dataDir}/agent/containerd/io.containerd.content.v1.content`,
-  certsDir: `${dataDir}/agent/etc/containerd/certs.d`,
-})
-const healthy: NodeInspection = {
-  version: program.version,
-  paths: pathsIn('/var/lib/rancher/k3s'),
-  isSocketMountShared: true,
-  takenPorts: ['TCP 5001'],
-  registries: [],
-  caFiles: [],
-  containerd: [],
-}
-
-/** The nodes are named n0, n1 and so on. */
-function factsOf(nodes: readonly Partial<NodeInspection>[], facts: Partial<InstallFacts> = {}): InstallFacts {
-  const inspections = new Map(nodes.map((node, index) => [`n${index}`, { ...healthy, ...node }]))
-  return {
-    ...chart,
-    program,
-    given: {},
-    release: undefined,
-    nodes: [],
-    ownPorts: new Map(),
-    inspections,
-    ...facts,
-  }
-}
-const plan = (...args: Parameters<typeof factsOf>) => planInstall(factsOf(...args))
-const codes = (findings: readonly InstallFinding[]) =>
-  findings.map(({ node = '', code }) => `${node} ${code}`.trim())
-const embedded = (name: string, isBlocked = false, hasEndpoint = false): RegistryFile => ({
-  name,
-  hasEndpoint,
-  hasEmbeddedMirror: true,
-  isBlocked,
-})
-const release = (version: string, values: ChartValues) => ({ name: 'starling', version, values })
-const nodeWith = (nodeInfo: Record<string, string>) =>
-  readNode({ metadata: { name: 'n0' }, status: { nodeInfo } })
 
 describe('the plan of a new installation', () => {
   it("protects private images, trusts the nodes' CAs and avoids the embedded mirror's port", () => {

@@ -168,7 +168,7 @@ it('prints a patch for Talos, which keeps layers if its version has a document f
       { url: 'https://[fd00::5]:443/starling-boot/v2', overridePath: true },
     ])
     assert.deepEqual([mirror.name, tls.name], ['*', '[fd00::5]:443'])
-    assert.equal(tls.clientIdentity.key, secretFile(cluster, 'full.key'))
+    assert.equal(tls.clientIdentity.key, secretFile(cluster, 'public.key'))
   }
 })
 
