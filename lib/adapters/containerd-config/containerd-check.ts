@@ -32,7 +32,7 @@ export interface ContainerdPlace {
 
 /** Returns `certsDir`, or undefined if the platform configures mirrors itself, as GKE and Bottlerocket do. */
 export const hostsFolderOf = ({ certsDir, manageHosts, registry }: NodeConfig): string | undefined =>
-  manageHosts !== true && registry.plainListen !== undefined ? undefined : certsDir
+  !manageHosts && registry.plainListen !== undefined ? undefined : certsDir
 
 /** Whether the node shares the images that CRI pulls. Docker and nerdctl use other namespaces, and none of CRI's settings. */
 export const sharesCriImages = ({ namespaces }: ContainerdStoreConfig): boolean =>

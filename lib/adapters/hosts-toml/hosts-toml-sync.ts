@@ -75,7 +75,7 @@ export function createHostsTomlSync({ log, metrics, ...options }: HostsTomlSyncO
     if (wanted === undefined) return []
     const { manageHosts, certsDir, trust } = wanted.config
     // A failed update is retried even if no file has changed, because its cause may be elsewhere, such as a full disk.
-    if (manageHosts === true && (problem !== undefined || hasNewRegistry())) return undefined
+    if (manageHosts && (problem !== undefined || hasNewRegistry())) return undefined
     const named = Object.values(wanted.registries.hosts).flatMap(({ tls }) => [
       tls.caFile,
       tls.certFile,

@@ -1,7 +1,7 @@
 import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
 import { type CodeOf, type ProblemCode, problem, problemCodes } from './problems.ts'
 
-/** The cost of a finding that makes containerd bypass the mirror. The value is a released metric label and JSON value. */
+/** The cost of a finding that makes containerd bypass the mirror. The value is also a metric label and a JSON value. */
 export const mirrorBypassed = 'passed-by'
 
 /** How a finding affects pulls: containerd bypasses the mirror, images are not shared, or they are shared slowly. */

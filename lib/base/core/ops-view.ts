@@ -124,10 +124,10 @@ export interface NodeView {
   history(): HistoryView
   /** The last hour of traffic on all nodes that respond in time. */
   activity(): Promise<ClusterActivityView>
-  /** The health of every node. Optional, so that implementations of the released interface stay valid. */
-  cluster?(): Promise<ClusterHealthView>
+  /** The health of every node. */
+  cluster(): Promise<ClusterHealthView>
   /** The running image pulls in the cluster. */
-  pulls?(): Promise<PullsView>
+  pulls(): Promise<PullsView>
   /** `query` as in `where`. @throws StarlingError DIGEST_INVALID, REFERENCE_INVALID */
   explain(query: string): Promise<ExplainView>
   /** Subscribes to events, first replaying the retained ones after `after`. Returns the function that unsubscribes. */

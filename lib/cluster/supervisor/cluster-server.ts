@@ -3,7 +3,7 @@
 // assembles the server role. cluster-agent.ts is the client side, which runs on every node that joins.
 
 import { join } from 'node:path'
-import type { NodeConfig, SupervisorConfig } from '../../base/core/config.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
 import type { KeyPair } from '../../base/core/credentials.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { AdminActions } from '../../base/core/ops-view.ts'
@@ -57,12 +57,6 @@ export interface ClusterServer extends Service {
   isRevokedByServer(): boolean
 }
 
-function supervisorOf(config: NodeConfig): SupervisorConfig {
-  if (config.supervisor === undefined)
-    throw new StarlingError('INTERNAL', 'the supervisor configuration is missing')
-  return config.supervisor
-}
-
 /**
  * Ensures that the cluster state is on disk. If it is missing, fetches it from another server or creates a new cluster.
  */
@@ -91,7 +85,7 @@ async function ensureState(
 export async function openClusterServer(options: ClusterServerOptions): Promise<ClusterServer> {
   const { clock, rng, log, metrics, presence = () => [] } = options
   let { config } = options
-  const own = supervisorOf(config)
+  const own = config.supervisor
   const { name } = config.node
   const reached = advertisedEndpoints(own.listen, own.advertise)
   const urls = reached.map((endpoint) => `https://${formatEndpoint(endpoint)}`)
@@ -103,7 +97,7 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
     const folder = join(config.dataDir, serverFolder)
     log.info({ audit: 'server', origin, folder }, 'audit: stored the cluster keys on this server')
   }
-  const lifetimeMs = () => supervisorOf(config).certificateLifetimeMs
+  const lifetimeMs = () => config.supervisor.certificateLifetimeMs
   const certificates = await createServerCertificates({
     store,
     hosts: [...new Set([...reached.map(({ host }) => host), ...own.names])],
@@ -120,7 +114,7 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
     log,
     metrics,
     isGone: ({ peerId }) => {
-      const { keepNamesMs = 86_400_000 } = supervisorOf(config)
+      const { keepNamesMs } = config.supervisor
       return service.silentMs(peerId) >= keepNamesMs && !isPresent(peerId)
     },
   })
@@ -130,7 +124,7 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
     clock,
     rng,
     metrics,
-    metricsText: () => (supervisorOf(config).metrics ? options.metricsText() : undefined),
+    metricsText: () => (config.supervisor.metrics ? options.metricsText() : undefined),
   })
   const server = createSupervisorServer({
     api: service,
@@ -154,8 +148,8 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
   const self = { name, server: true, address: '', notBeforeMs: Number.POSITIVE_INFINITY }
 
   async function configure(next: NodeConfig): Promise<void> {
-    config = { ...next, supervisor: { ...supervisorOf(next), listen: own.listen } }
-    await store.update((state) => withSettings(state, supervisorOf(next).embeddedRegistry, name))
+    config = { ...next, supervisor: { ...next.supervisor, listen: own.listen } }
+    await store.update((state) => withSettings(state, next.supervisor.embeddedRegistry, name))
   }
 
   return {
@@ -181,7 +175,7 @@ export async function openClusterServer(options: ClusterServerOptions): Promise<
     },
     isRevokedByServer: replicator.isRevokedByServer,
     problems() {
-      const configured = supervisorOf(config).embeddedRegistry
+      const configured = config.supervisor.embeddedRegistry
       const effective = embeddedRegistryOf(store.current())
       if (configured === effective) return replicator.problems()
       const words = (on: boolean) => (on ? 'on' : 'off')

@@ -101,7 +101,7 @@ export async function removeUnusedKeys({
   dataDir,
   trust,
 }: NodeConfig): Promise<void> {
-  if (removeHostsAtStop !== true || manageHosts !== true) return
+  if (!removeHostsAtStop || !manageHosts) return
   const files = await readHosts(certsDir)
   const areNamed = files.some(
     ({ hosts }) => typeof hosts === 'object' && hosts.text.includes(trust.clientKey),

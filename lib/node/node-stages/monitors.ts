@@ -47,7 +47,7 @@ export function createMonitors(
         pullLog: activity.pullLog,
         clock,
         mirrors: () => settings.current().mirrors,
-        retainsLayers: () => currentConfig().retainLayers === true,
+        retainsLayers: () => currentConfig().retainLayers,
         connectedMs: () => network()?.store.status().sinceMs,
       }),
     ),

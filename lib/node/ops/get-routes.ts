@@ -88,10 +88,7 @@ export const getRoutes: readonly GetRoute[] = [
     '/api/v1/cluster',
     'Health, version and traffic totals of every node',
     clusterHealth,
-    async (view) => {
-      if (view.cluster === undefined) throw new StarlingError('NOT_FOUND', 'cluster health is not available')
-      return { body: await view.cluster() }
-    },
+    async (view) => ({ body: await view.cluster() }),
   ),
   route(
     '/api/v1/peers',
@@ -151,10 +148,9 @@ export const getRoutes: readonly GetRoute[] = [
   route('/api/v1/transfers', 'Active and recent manifest and blob requests', transfers, (view) => ({
     body: view.transfers(),
   })),
-  route('/api/v1/pulls', 'Running image pulls in the cluster', pulls, async (view) => {
-    if (view.pulls === undefined) throw new StarlingError('NOT_FOUND', 'the list of pulls is not available')
-    return { body: await view.pulls() }
-  }),
+  route('/api/v1/pulls', 'Running image pulls in the cluster', pulls, async (view) => ({
+    body: await view.pulls(),
+  })),
   route('/api/v1/spread', 'Pre-pull jobs that this node started or takes part in', spreads, (view) => ({
     body: view.spread(),
   })),

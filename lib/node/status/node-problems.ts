@@ -14,7 +14,6 @@ import type { CheckLine } from '../../base/core/check-line.ts'
 import type { ImportView } from '../../base/core/ops-view.ts'
 import { formatEndpoint } from '../../base/core/peer.ts'
 import { type Problem, problem, problemsOf } from '../../base/core/problems.ts'
-import { resolveConfig } from '../../base/core/resolved-config.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import { usableMemoryBytes } from '../../base/system/machine-size.ts'
@@ -70,7 +69,7 @@ export function nodeProblems(sources: StatusSources, findings: Findings): Proble
   problems.push(...k3sProblems(sources), ...sources.clusterProblems())
   problems.push(...keepProblems(sources.kept.state()))
   if (
-    resolveConfig(config).access.outageAudience === 'namespaces' &&
+    config.access.outageAudience === 'namespaces' &&
     (config.keepUsed === undefined || deploymentKind() !== 'pod')
   )
     add(

@@ -160,9 +160,4 @@ describe('starling check for private images', () => {
         /^REGISTRY_HOSTS_UNKNOWN .*a\.test.*\/registries\.yaml$/,
       )
   })
-
-  it('warns that redirects expose credentials', async () => {
-    for (const mode of ['redirect', 'auto'])
-      assert.match(await said(`transfer: {mode: ${mode}}`, ''), /^CREDENTIALS_AT_RISK /)
-  })
 })

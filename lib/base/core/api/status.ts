@@ -187,7 +187,7 @@ export const status = object(
     uptimeMs: number,
     /** Whether this node shares images, and the reason if it does not. */
     sharing: object({ active: flag, reason: text }),
-    /** The `resolveTags` setting by registry, with `*` for the rest. Absent if peers resolve all tags. */
+    /** The `resolveTags` setting by registry, with `*` for the rest. */
     resolveTags: optional(record(resolveTags)),
     /** The `private` setting, if any; `credentials` appears as `auto` with a `mode`. `open` lists the air-gapped registries, which cannot authorize pulls. */
     private: optional(

@@ -2,7 +2,6 @@ import { setImmediate } from 'node:timers/promises'
 import { parseConfig } from '../../../../lib/base/config/config-file.ts'
 import type { StoreBlob, StoreImage } from '../../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
-import { resolveConfig } from '../../../../lib/base/core/resolved-config.ts'
 import type { KeepCluster } from '../../../../lib/images/keep/plan/cluster.ts'
 import type { KeepPolicy } from '../../../../lib/images/keep/plan/policy.ts'
 import { fakeDigest } from '../../../support/fake-cluster.ts'
@@ -13,7 +12,7 @@ export const [minuteMs, dayMs] = [60_000, 86_400_000]
 
 export function policyOf(yaml: string): KeepPolicy {
   const config = parseConfig(yaml, '/x/config.yaml', { hostname: 'h' })
-  const { diskLimits } = resolveConfig(config)
+  const { diskLimits } = config
   return {
     used: config.keepUsed,
     rules: config.keep,
