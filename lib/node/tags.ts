@@ -11,12 +11,12 @@ import { buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import { DailyDownloads } from '../mirror/tags/daily-downloads.ts'
 import { FailedPulls } from '../mirror/tags/failed-pulls.ts'
-import { HidingImports } from '../mirror/tags/hiding-imports.ts'
 import { notesFile } from '../mirror/tags/notes-file.ts'
 import { originalNamesIn } from '../mirror/tags/original-names.ts'
 import { OutageHints } from '../mirror/tags/outage-hints.ts'
 import { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { RegistryPages } from '../mirror/tags/registry-pages.ts'
+import { ReplacedBuilds } from '../mirror/tags/replaced-builds.ts'
 import { ServedPulls } from '../mirror/tags/served-pulls.ts'
 import { TagNotes } from '../mirror/tags/tag-notes.ts'
 import { TagPulls } from '../mirror/tags/tag-pulls.ts'
@@ -75,9 +75,17 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   const pages = new RegistryPages((registry, page) => catalog.hasLocal(registry, page), clock)
   const hasPage = pages.checked.bind(pages)
   const withdrawn = new WithdrawnTags((name) => builds.held(name), clock)
+  const replaced = new ReplacedBuilds({
+    listPods: options.listPods,
+    isOwn: (...build) => notes.isOwn(...build),
+  })
   const resolver = new TagResolver(
     complete(facts, {
-      onDecision: (...decided) => withdrawn.decided(...decided),
+      onDecision(name, decision, publicBy) {
+        if (publicBy !== 'import') withdrawn.decided(name, decision, publicBy === 'served')
+        replaced.decided(name, decision)
+      },
+      acceptsOldBuild: (name) => replaced.isAccepted(name),
       builds,
       notes,
       pulls,
@@ -122,6 +130,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       originalsOf,
       check: (name) => check(name, { followsPull: true }),
       isHeld,
+      heldBuilds: (name) => builds.held(name),
       repositoryOf({ registry, repository, reference: tag }) {
         const held = catalog.builds(registry, repository)
         const isPublic = held.some((digest) => facts.publicBy({ registry, repository, tag }, digest))
@@ -140,7 +149,6 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     }),
   )
   const served = new ServedPulls({ catalog, images, health: upstream.health })
-  const hiding = new HidingImports({ notes, builds, pulls, clock, check: (name) => client.checkTag(name) })
   return complete(outages, {
     builds,
     resolver,
@@ -159,7 +167,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       served.storeChanged(change)
       observeStore(change)
     },
-    problems: () => [failures, hiding, withdrawn, outages.declarations].flatMap((part) => part.problems()),
+    problems: () => [failures, replaced, withdrawn, outages.declarations].flatMap((part) => part.problems()),
     usedRegistries,
   })
 }

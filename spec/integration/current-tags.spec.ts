@@ -1,14 +1,31 @@
 import assert from 'node:assert/strict'
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
+import { parse, stringify } from 'yaml'
 import { tagCheckMs } from '../../lib/adapters/upstream/tag-check.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
-import type { ImageView } from '../../lib/base/core/ops-view.ts'
+import type { ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
+import type { ProblemCode } from '../../lib/base/core/problems.ts'
+import { podObject } from '../images/prefetch/pods.ts'
+import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { createContainer } from '../support/containers.ts'
+import { openCri } from '../support/cri/client.ts'
 import { dockerImage, dockerList } from '../support/docker-schema.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
-import { buildImage, hostPlatform, type TestImage, without } from '../support/oci-image.ts'
+import { writeOciArchive } from '../support/oci-files.ts'
+import {
+  buildImage,
+  hostPlatform,
+  type PlatformImage,
+  type TestImage,
+  without,
+} from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
+import { runOrFail } from '../support/processes.ts'
+import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import {
@@ -20,29 +37,52 @@ import {
   waitHolders,
   wrongBlobs,
 } from './containerd-lab.ts'
+import { startPodApis } from './prefetch-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
 const layerBytes = 1_000_000
+const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 
 describe('with resolveTags: current', { skip: skipLab }, () => {
   let lab: Lab
   let front: PasswordRegistry
   let intercept: ((path: string) => Promise<number | undefined>) | undefined
+  let apis: Awaited<ReturnType<typeof startPodApis>>['apis']
+  /** A containerd without Starling. */
+  let control: TestContainerd
+  const cleanup = new AsyncDisposableStack()
   before(async () => {
-    lab = await startLab({
-      cri: true,
-      configure: (config) => ({ ...config, ...installedSettings, ...managedHosts }),
+    const pods = await startPodApis(cleanup, 3)
+    apis = pods.apis
+    lab = cleanup.use(
+      await startLab({
+        ...pods.options,
+        cri: true,
+        configure: (config) => ({ ...config, ...installedSettings, ...managedHosts }),
+      }),
+    )
+    front = cleanup.use(await startTokenRegistry(lab, { intercept: async (path) => intercept?.(path) }))
+    for (const user of ['control', ...lab.nodes.map(({ starling }) => starling.name)])
+      lab.proxy.redirect(user, front.host)
+    const dir = join(lab.cluster.dir, 'control')
+    const env = {
+      HTTPS_PROXY: lab.proxy.url.replace('//', '//control@'),
+      SSL_CERT_FILE: join(lab.cluster.dir, 'ca.crt'),
+    }
+    control = await startContainerd({
+      dir,
+      certsDir: join(dir, 'certs.d'),
+      env,
+      cri: {},
+      snapshotter: 'native',
     })
-    front = await startTokenRegistry(lab, { intercept: async (path) => intercept?.(path) })
-    for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
+    cleanup.defer(() => control.kill())
   })
   afterEach(() => {
     intercept = undefined
+    for (const { pods } of apis) pods.clear()
   })
-  after(async () => {
-    await front?.[Symbol.asyncDispose]()
-    await lab?.[Symbol.asyncDispose]()
-  })
+  after(() => cleanup.disposeAsync())
 
   const fromUpstream = () =>
     lab.nodes.reduce((sum, { starling }) => sum + lab.proxy.bytesOf(starling.name), 0)
@@ -50,7 +90,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     lab.node(index).starling.ops<ExplainView>(`explain/${registry}/${target}`)
   const tagStep = ({ steps }: ExplainView) => steps.find(({ step }) => step === 'tag')?.code
 
-  async function push(target: string, seed: string): Promise<TestImage> {
+  async function push(target: string, seed: string): Promise<PlatformImage> {
     const image = await buildImage({ seed: `${target} ${seed}`, layers: [{ sizeBytes: layerBytes }] })
     await lab.push(target, image)
     return image
@@ -74,12 +114,29 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     await eventually(isReady, { timeoutMs: 40_000, what: `${starling.name} can pull ${target} in an outage` })
   }
 
-  async function held(target: string): Promise<TestImage> {
+  async function held(target: string): Promise<PlatformImage> {
     const image = await push(target, 'old')
     await gets(lab.node(0), target, image)
     await createContainer(lab.node(0).containerd, `${registry}/${target}`)
     for (const node of lab.nodes) await readyForOutage(node, target, image)
     return image
+  }
+
+  /** Pulls on the node and without Starling. Returns the image ID that both get, or `failed`. */
+  async function likeControl(node: LabNode, target: string, secret?: typeof pullSecret): Promise<string> {
+    const results = [node.containerd, control].map(async ({ socket }) => {
+      using cri = openCri(socket)
+      return await cri.pull(`${registry}/${target}`, secret).catch(() => 'failed')
+    })
+    const [own = '', expected] = await Promise.all(results)
+    assert.equal(own, expected, `${target} differs from a node without Starling`)
+    return own
+  }
+
+  async function importWithStarling({ starling }: LabNode, target: string, image: TestImage): Promise<void> {
+    const archive = join(starling.dir, 'archive.tar')
+    await writeOciArchive(archive, [{ name: `${registry}/${target}`, image }])
+    await runOrFail(process.execPath, [starling.bin, 'import', archive, '--config', starling.configFile])
   }
 
   it('an unchanged tag costs one HEAD, and a moved one reaches all nodes with one copy', async () => {
@@ -174,16 +231,92 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     await gets(lab.node(2), target, moved)
   })
 
-  it('an import takes precedence over the registry until it is removed', async () => {
+  it("Starling's import takes precedence over the registry until it is removed", async () => {
     const target = 'open/patched:1'
     const original = await held(target)
     const patched = await buildImage({ seed: 'patched', layers: [{ sizeBytes: layerBytes }] })
-    await lab.import(1, `${registry}/${target}`, patched)
+    await importWithStarling(lab.node(1), target, patched)
     for (const node of lab.nodes) await readyForOutage(node, target, patched)
     for (const node of [lab.node(1), lab.node(2), lab.node(0)]) await gets(node, target, patched)
     await lab.node(1).containerd.ctr('images', 'rm', `${registry}/${target}`)
     await eventually(async () => tagStep(await explain(2, target)) === 'moved')
     await gets(lab.node(2), target, original)
+  })
+
+  it("ctr's import yields to a working registry, and is the newest build in an outage", async () => {
+    const target = 'open/hotfix:1'
+    const original = await held(target)
+    const hotfix = await buildImage({ seed: 'public hotfix', layers: [{ sizeBytes: 1_000 }] })
+    await lab.import(1, `${registry}/${target}`, hotfix)
+    await readyForOutage(lab.node(2), target, hotfix)
+    intercept = async () => 503
+    await gets(lab.node(2), target, hotfix)
+    intercept = undefined
+    assert.equal((await explain(2, target)).digest, original.root.digest)
+    assert.equal(await likeControl(lab.node(2), target), original.config.digest)
+  })
+
+  it('if the registry names a build but does not serve it, only a pod without the policy Always gets the old one', async () => {
+    const [node, target] = [lab.node(2), 'open/quota:1']
+    const name = `${registry}/${target}`
+    const old = await held(target)
+    const next = await push(target, 'new')
+    const wait = (pullPolicy: string) => {
+      const pod = podObject({ name: 'pod', images: [name], revision: '1', createdMs: Date.now(), pullPolicy })
+      const waiting = { name, state: { waiting: { reason: 'ErrImagePull' } } }
+      apis[2]?.pods.set('pod', { ...pod, status: { phase: 'Pending', containerStatuses: [waiting] } })
+    }
+    const reports = async (code: ProblemCode, text: string) =>
+      hasProblem(await node.starling.ops<StatusView>('status'), code, text)
+    intercept = async (path) => (path.includes('/manifests/sha256') ? 429 : undefined)
+    assert.equal(await likeControl(node, target), 'failed')
+    await elapse(10_000, "the kubelet's back-off")
+    assert.equal(await likeControl(node, target), 'failed', 'no pod shows the policy')
+    wait('Always')
+    await elapse(10_000, "the kubelet's back-off")
+    assert.equal(await likeControl(node, target), 'failed')
+    assert.ok(await reports('PULL_FAILING', 'imagePullPolicy'))
+    const explained = await explain(2, target)
+    assert.deepEqual([explained.outcome, tagStep(explained)], ['fails', 'not-served'])
+
+    wait('IfNotPresent')
+    await elapse(10_000, "the kubelet's back-off")
+    assert.equal((await explain(2, target)).digest, old.root.digest)
+    await gets(node, target, old)
+    await eventually(() => reports('OLD_BUILD_SERVED', name), waiting)
+    intercept = undefined
+    assert.equal(await likeControl(node, target), next.config.digest)
+    await eventually(async () => !(await reports('OLD_BUILD_SERVED', name)), waiting)
+  })
+
+  it('no pull fails while a node of 0.14.0 with resolveTags: fresh is upgraded, or before its hosts.toml is rewritten', {
+    skip: beyondGate || skipWithoutReleased(),
+  }, async () => {
+    const [node, target] = [lab.node(2), 'open/upgraded:1']
+    const { starling } = node
+    const [bin, config] = [starling.bin, await readFile(starling.configFile, 'utf8')]
+    const hasOldFile = async () =>
+      (await readFile(join(starling.dir, 'certs.d', registry, 'hosts.toml'), 'utf8')).includes('/last')
+    async function restart(program: string, changes: object) {
+      await starling.stop()
+      await gets(node, target, await push(target, `stopped ${JSON.stringify(changes)}`))
+      starling.bin = program
+      await writeFile(starling.configFile, stringify({ ...parse(config), ...changes }))
+      await starling.start()
+      await lab.cluster.waitWhole()
+    }
+    await restart(await releasedBin(), { resolveTags: 'fresh', removeHostsAtStop: false })
+    await eventually(hasOldFile, waiting)
+    await restart(bin, { manageHosts: false, removeHostsAtStop: false })
+    await gets(node, target, await push(target, 'moved'))
+    const kept = await held('open/upgraded-outage:1')
+    intercept = async () => 503
+    await gets(node, 'open/upgraded-outage:1', kept)
+    intercept = undefined
+    assert.ok(await hasOldFile())
+    await restart(bin, {})
+    await eventually(async () => !(await hasOldFile()), waiting)
+    await gets(node, target, await push(target, 'moved again'))
   })
 
   for (const setting of ['credentials', [`${registry}/closed`], []] as const) {

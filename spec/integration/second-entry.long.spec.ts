@@ -122,14 +122,14 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     }
   })
 
-  it("serves the held build on the retry if the new one's layers are unavailable", async () => {
-    const old = await held('open/storage')
+  it("keeps a replaced build from a pull of unknown policy, although the new one's layers are unavailable", async () => {
+    await held('open/storage')
     const current = await push('open/storage', 'new')
     intercept = async (path) => (path.includes('/blobs/') ? 503 : undefined)
     assert.match(await pull(second, 'open/storage'), /^Error/)
     assert.ok(await reports(second, 'PULL_FAILING', 'open/storage'))
     await backOff()
-    assert.equal(await pull(second, 'open/storage'), old)
+    assert.match(await pull(second, 'open/storage'), /^Error/)
     intercept = undefined
     assert.equal(await pull(second, 'open/storage'), current)
   })
@@ -183,18 +183,6 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     intercept = undefined
     assert.ok(!(await reports(first, 'PULL_FAILING', 'open/silent')))
     assert.equal(await pull(first, 'open/silent'), current)
-  })
-
-  it('warns while an import hides a public or a private build', async () => {
-    for (const repository of ['open/hotfix', 'team/hotfix']) {
-      await push(repository, 'old')
-      await pull(first, repository, pullSecret)
-      await sees(second, nameOf(repository), first)
-      await lab.import(0, nameOf(repository), await imageOf(`${repository} hotfix`))
-      await eventually(() => reports(first, 'IMPORT_HIDES_TAG', repository), waiting)
-      await first.containerd.ctr('images', 'rm', nameOf(repository))
-      await eventually(async () => !(await reports(first, 'IMPORT_HIDES_TAG', repository)), waiting)
-    }
   })
 
   it('without private, serves only public images when the registry refuses all', async (t) => {

@@ -70,6 +70,7 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
       ...common,
       filter: new OfferFilter(),
       isHeld: () => false,
+      heldBuilds: () => [],
       repositoryOf: () => ({ isPrivate: false, tags: [] }),
       listPods: undefined,
       originalsOf: (_, asked) => [asked],

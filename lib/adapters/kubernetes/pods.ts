@@ -81,7 +81,7 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
         isAwaited: running === undefined && (terminated === undefined || isDue),
         ...(pullFailures.includes(waiting?.reason) && { hasFailed: true }),
         ...(running && { isRunning: true }),
-        ...(container.imagePullPolicy === 'Always' && { isAlwaysPulled: true }),
+        ...(container.imagePullPolicy && { pullPolicy: container.imagePullPolicy }),
       }
     })
   // Init containers run again in a new sandbox, as after a reboot.
@@ -102,6 +102,7 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
       isAwaited,
       ...(hasFailed && { hasFailed }),
       ...(isRefreshed && { isRefreshed }),
+      ...(image.pullPolicy && { pullPolicy: image.pullPolicy }),
     }
   })
   const staticUid = metadata.annotations?.['kubernetes.io/config.mirror']

@@ -83,8 +83,8 @@ export interface TagName {
 
 /**
  * - `served`: the registry served the build under the tag.
- * - `imported`, `built`: an operator put it on the node.
- * - `copied`: an import without precedence over the registry, because it was preloaded or pulled from a peer.
+ * - `imported`, `built`: an operator put it on the node. Only Starling's own imports are announced as `imported`.
+ * - `copied`: an import without precedence over the registry: it is another tool's, was preloaded, or was pulled from a peer.
  * - `found`: it reached the node without Starling.
  * - `public`: an addition to another note. The registry served it anonymously, which no grant records without `private`.
  */

@@ -21,6 +21,7 @@ export const stepCodes = {
     'incomplete',
     'current',
     'moved',
+    'not-served',
     'unchecked',
     'upstream-decides',
     'excluded',

@@ -8,8 +8,8 @@ interface ContainerImage {
   readonly hasFailed?: boolean
   /** A container runs it. */
   readonly isRunning?: boolean
-  /** Its policy is `Always`, so the container starts only after a successful pull. */
-  readonly isAlwaysPulled?: boolean
+  /** With `Always`, the container starts only after a successful pull. Absent if the policy is unknown. */
+  readonly pullPolicy?: string
   /** The kubelet pulls it again at each sync of the running pod, as it does a volume with the policy `Always`. */
   readonly isRefreshed?: boolean
 }

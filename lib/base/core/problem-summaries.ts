@@ -84,7 +84,7 @@ export const problemSummaries = {
   BLOB_CORRUPT: 'a local blob does not match its digest',
   PEER_QUARANTINED: 'a peer sent corrupt data',
   NODE_QUARANTINED: 'a peer received corrupt data from this node',
-  IMPORT_HIDES_TAG: "an import hides the registry's build",
+  OLD_BUILD_SERVED: 'a pod has started in a replaced build',
   IMPORT_FAILED: 'an import has failed',
   IMPORT_WAITING: 'an import waits for an image',
   IMPORT_LOST: 'an imported image was removed',

@@ -186,7 +186,9 @@ export const problemCatalog = {
     (node = 'NODE') =>
       `Repair this node, and release it on the reporting peer with ${command(`peers release ${node}`, 'PEER')}`,
   ),
-  IMPORT_HIDES_TAG: warning('Remove the imported name on that node once the registry has the right build'),
+  OLD_BUILD_SERVED: warning(
+    () => `Once the registry serves the new build, run ${command('spread IMAGE')}, and restart the pods`,
+  ),
   IMPORT_FAILED: warning('Correct or remove the file in the images directory'),
   IMPORT_WAITING: warning('Pull the image on any node, or import an archive of it'),
   IMPORT_LOST: warning('Touch the file to import it again'),

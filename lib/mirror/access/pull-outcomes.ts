@@ -94,7 +94,7 @@ export class PullOutcomes {
     attempt.pods = waiting.filter(
       (pod) =>
         suspensions.has(accountOf(name, pod)) &&
-        (isUnambiguous || imagesOf(pod, name).every(({ isAlwaysPulled }) => isAlwaysPulled)),
+        (isUnambiguous || imagesOf(pod, name).every(({ pullPolicy }) => pullPolicy === 'Always')),
     )
     this.#follow()
   }

@@ -30,6 +30,7 @@ export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>,
   readonly check: (name: TagName) => Promise<TagCheck>
   /** Whether a live node holds the tag or digest. */
   readonly isHeld: (name: ManifestName) => boolean
+  readonly heldBuilds: (name: TagName) => readonly Digest[]
   readonly repositoryOf: (name: ManifestName) => RepositoryFacts
   /** Undefined unless Starling may list pods. */
   readonly listPods: ListPods | undefined
@@ -116,7 +117,15 @@ export class FailedPulls {
     const cause = `${part.registry} does not serve ${part.isManifest ? 'the manifest, as after its rate limit' : 'a layer'}`
     if (pull === undefined && !part.isManifest) return cause
     const isHeld = this.#options.isHeld({ reference: part.digest, ...part })
-    const facts = { step: part.isManifest ? 'manifest' : 'layer', registry: part.registry, isHeld } as const
+    // Starling knows the registry's build only if any pod may pull the cluster's.
+    const hasOldBuild =
+      pull?.digest !== undefined && this.#options.heldBuilds(pull.name).some((held) => held !== pull.digest)
+    const facts = {
+      step: part.isManifest ? 'manifest' : 'layer',
+      registry: part.registry,
+      isHeld,
+      hasOldBuild,
+    } as const
     this.#add({ reference: pull?.name.tag ?? part.digest, ...part }, { cause, part: part.digest, facts })
     return cause
   }

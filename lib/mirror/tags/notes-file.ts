@@ -12,6 +12,8 @@ export interface OwnNote extends TagName, TagNote {
   readonly key: string
   /** Announced as a note of the kind `public`. */
   readonly isPublic?: boolean | undefined
+  /** For the kind `imported`: whether Starling has imported the build. A pull erases the labels that show it. */
+  readonly isByStarling?: boolean | undefined
   /** For an import: the note on the build that the name had before. */
   readonly replaced?: TagNote | undefined
 }

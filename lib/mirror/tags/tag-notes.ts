@@ -11,6 +11,7 @@ import { imageKey } from '../../base/core/store-view.ts'
 import type { StateFile } from '../../base/system/state-file.ts'
 import { HeldNames } from '../access/held-names.ts'
 import { type LocalImage, localImages } from '../access/imported-images.ts'
+import { manifestKey } from '../access/verdict.ts'
 import { maxNotes, type OwnNote, type SavedNotes } from './notes-file.ts'
 import { isDeliberate, isOfImport } from './rules/builds.ts'
 import { inheritedNote, keptNote, nextSequence, preloadedNote, servedNote } from './rules/next-note.ts'
@@ -96,7 +97,7 @@ export class TagNotes implements Service {
   of(name: TagName, other?: Digest): TagNote[] {
     const digests = [...new Set([...this.#held(name), ...(other === undefined ? [] : [other])])]
     const own = digests.flatMap((digest) => this.#notes.peek(buildKey(name, digest)) ?? [])
-    return [...own.flatMap(withPublic), ...this.#options.catalog.peerTagNotes(name, digests)]
+    return [...own.flatMap(announcedAs), ...this.#options.catalog.peerTagNotes(name, digests)]
   }
 
   /** Whether this node has the build under the tag. That excludes kept copies, which no container can use. */
@@ -109,16 +110,6 @@ export class TagNotes implements Service {
     return (this.#moved.peek(digest) ?? [])
       .filter((note) => note.registry === registry && note.repository === repository)
       .map(({ tag, sequence }) => ({ tag, atMs: 1000 * sequence }))
-  }
-
-  /** The notes on this node's imports that another tool has created, such as `ctr`. */
-  foreignImports(): OwnNote[] {
-    return [...this.#notes.values()].filter(
-      (note) =>
-        note.kind === 'imported' &&
-        this.#options.applies(note) &&
-        !this.#images.get(note.key)?.stored.importer,
-    )
   }
 
   /** Records that the registry serves a build now, if this node has it. */
@@ -138,7 +129,9 @@ export class TagNotes implements Service {
     const before = change.type === 'snapshot' ? this.#images.clear() : this.#images
     if (change.type === 'snapshot') for (const key of this.#notes.keys()) this.#changed.add(key)
     if (change.type === 'image-deleted') this.#deleted(imageKey(change.namespace, change.name))
-    for (const image of localImages(change)) {
+    const images = [...localImages(change)]
+    if (change.type === 'snapshot') this.#migrateImports(images)
+    for (const image of images) {
       if (isDigest(image.reference)) continue
       if (!image.stored.kept) this.#stored(image, before.get(image.key))
       this.#images.set(image.key, image)
@@ -147,9 +140,9 @@ export class TagNotes implements Service {
     this.#isListed ||= change.type === 'snapshot'
     if (!this.#isListed) return
     for (const key of [...this.#changed]) {
-      const images = this.#images.containing(key)
-      if (images.length === 0) this.#notes.delete(key)
-      else if (images.every(({ stored }) => stored.kept)) for (const image of images) this.#kept(image)
+      const names = this.#images.containing(key)
+      if (names.length === 0) this.#notes.delete(key)
+      else if (names.every(({ stored }) => stored.kept)) for (const image of names) this.#kept(image)
     }
     this.#publish()
   }
@@ -187,7 +180,16 @@ export class TagNotes implements Service {
     replace(this.#early, key, isEarly ? note : undefined)
     const isNeedless = isEarly && this.#held(note).every((digest) => digest === note.digest)
     const due = isNeedless ? undefined : note
-    if (replace(this.#announced, key, due)) this.#options.catalog.setTagNotes(due ? withPublic(due) : [], key)
+    if (replace(this.#announced, key, due))
+      this.#options.catalog.setTagNotes(due ? announcedAs(due) : [], key)
+  }
+
+  /** Releases up to 0.14.0 noted no importer. The import's name by digest still shows it if a pull has erased the tag's labels. */
+  #migrateImports(images: readonly LocalImage[]): void {
+    const own = new Set(images.filter(({ stored }) => stored.importer === 'starling').map(manifestKey))
+    for (const note of [...this.#notes.values()])
+      if (note.kind === 'imported' && note.isByStarling === undefined)
+        this.#set(note, note.key, { ...note, isByStarling: own.has(manifestKey(note)) })
   }
 
   #deleted(key: string): void {
@@ -212,7 +214,11 @@ export class TagNotes implements Service {
       // K3s adds its label only after the import.
       if (own === undefined || isDeliberate(own)) this.#set(name, key, preloadedNote(digest, own?.replaced))
     } else if (provenance === 'imported' || provenance === 'built') {
-      if (isNew || previous?.provenance === 'pulled') this.#imported(image, provenance, previous)
+      // Starling may import a build that another tool has imported before.
+      const wasForeign = previous ? previous.stored.importer !== 'starling' : own?.isByStarling === false
+      const isTakenOver = stored.importer === 'starling' && wasForeign
+      if (isNew || isTakenOver || previous?.provenance === 'pulled')
+        this.#imported(image, provenance, previous)
     } else if (isPushed) this.#set(name, key, { kind: 'found', digest, sequence: own.sequence })
     else if (isNew) this.#pulled(image, own, previous)
   }
@@ -248,7 +254,9 @@ export class TagNotes implements Service {
     this.#set(
       name,
       key,
-      isPreloaded ? preloadedNote(digest, undefined) : { kind, digest, sequence, replaced },
+      isPreloaded
+        ? preloadedNote(digest, undefined)
+        : { kind, digest, sequence, replaced, isByStarling: stored.importer === 'starling' },
     )
   }
 
@@ -300,6 +308,8 @@ function replace(notes: Map<string, OwnNote>, key: string, note: OwnNote | undef
   return !isDeepStrictEqual(note, known)
 }
 
-function withPublic(note: OwnNote): OwnNote[] {
+/** Another tool's import and a local build keep their age, but have no precedence over the registry. */
+function announcedAs(own: OwnNote): OwnNote[] {
+  const note = isDeliberate(own) && !own.isByStarling ? ({ ...own, kind: 'copied' } as const) : own
   return note.isPublic ? [note, { ...note, kind: 'public', sequence: 0 }] : [note]
 }

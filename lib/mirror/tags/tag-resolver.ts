@@ -34,6 +34,8 @@ export interface TagResolverOptions {
   readonly recheck?: (name: TagName) => Promise<TagCheck>
   /** Whether neither a node nor the registry serves a part to Starling now. Never rejects. */
   readonly isUnavailable: (part: RequestedPart) => Promise<boolean>
+  /** Whether the pulling pod is known to accept a build that the registry has replaced. Never rejects. */
+  readonly acceptsOldBuild?: (name: TagName) => Promise<boolean>
   /** Whether containerd has received the page that a check has found. */
   readonly hasPage?: (registry: string, check: TagCheck) => boolean
   /** Returns undefined unless the access rules have a reason of their own to open the build. */
@@ -42,8 +44,8 @@ export interface TagResolverOptions {
   readonly isUnrestricted: (name: TagName) => boolean
   /** Whether another mirror may respond to containerd in place of the registry. */
   readonly hasOtherMirror: (registry: string) => boolean
-  /** Observes each decision on a build that is no import. */
-  readonly onDecision?: (name: TagName, decision: RecordedTag, wasPublic: boolean) => void
+  /** Observes each decision, with the basis on which the cluster's build is public. */
+  readonly onDecision?: (name: TagName, decision: RecordedTag, publicBy: PublicBasis | undefined) => void
   readonly clock: Clock
   readonly metrics: Metrics
 }
@@ -109,12 +111,8 @@ export class TagResolver {
     if (decision !== undefined) metrics.count('starling_tag_decisions_total', { basis: decision.basis })
     const first = entry === 'second' ? pulls.last(name) : undefined
     const publicBy = this.#publicBy(name, decision?.build?.digest)
-    if (decision !== undefined && publicBy !== 'import')
-      this.#options.onDecision?.(
-        name,
-        { ...decision, check: decision.check ?? first?.check },
-        publicBy === 'served',
-      )
+    if (decision !== undefined)
+      this.#options.onDecision?.(name, { ...decision, check: decision.check ?? first?.check }, publicBy)
     const digest = decision !== undefined && 'digest' in decision ? decision.digest : undefined
     if (digest !== undefined) notes.served(name, digest, isUnrestricted(name))
     const upstream = digest === undefined && hasOtherMirror(name.registry) ? 'unknown' : 'registry'
@@ -209,7 +207,7 @@ export class TagResolver {
 
   /** Each failed download counts for one retry, because the next pod may have credentials with a quota of their own. */
   async #lastPull(name: TagName, entry: MirrorEntry | undefined, checking: Promise<TagCheck>) {
-    const { pulls, isUnavailable, clock } = this.#options
+    const { pulls, isUnavailable, acceptsOldBuild, clock } = this.#options
     const pull = pulls.last(name)
     if (pull === undefined || pull.source === 'cluster') return {}
     const { unserved, digest, startedMs } = pull
@@ -221,7 +219,8 @@ export class TagResolver {
       check.state === 'served'
         ? check.digest === (digest ?? check.digest)
         : entry !== undefined && check.state === pull.check?.state
-    return { hasDownloadFailed: isStillUnavailable && isSameBuild }
+    if (!isStillUnavailable || !isSameBuild) return {}
+    return { hasDownloadFailed: true, acceptsOldBuild: (await acceptsOldBuild?.(name)) === true }
   }
 
   #publicBy(name: TagName, digest: Digest | undefined): PublicBasis | undefined {

@@ -121,6 +121,12 @@ function planOf(facts: PullFacts): PullPlan {
   }
   const plan = contentPlan(facts)
   if (facts.authorization !== undefined) return authorizedPlan(facts, facts.authorization, plan)
+  if (tag?.code === 'not-served')
+    return {
+      outcome: 'fails',
+      verdict: `${registry} names a build that it does not serve, so a pull here fails unless its pod accepts an old build`,
+      fix: `check the rate limit and the storage of ${registry}, or name the old build by its digest`,
+    }
   if (tag?.code === 'moved') return { ...plan, verdict: `the tag has a new build, and ${plan.verdict}` }
   if (tag?.code === 'unchecked' && plan.outcome === 'cluster')
     return { ...plan, verdict: `${plan.verdict}, but the registry has not confirmed the tag` }

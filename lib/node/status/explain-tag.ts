@@ -84,6 +84,7 @@ export async function explainCurrentTag(
   const name = `${registry}/${repository}:${tag}`
   const result = (state: Step['state'], code: StepCode, text: string, digest?: Digest) =>
     ({ step: { step: 'tag', state, code, text }, digest }) as const
+  if (decision.isReplaced && 'digest' in decision) return result('bad', 'not-served', detail, decision.digest)
   if (basis === 'moved') return result('good', 'moved', detail, decision.digest)
   if (basis === 'unchanged')
     return result('good', 'current', `${name} is current: ${detail}`, decision.digest)

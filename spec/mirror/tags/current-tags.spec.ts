@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
 import { withLatestTags } from '../../../lib/mirror/tags/latest-tags.ts'
 import { fakeCatalog, fakeMember } from '../../support/fake-cluster.ts'
-import { a, b, createCluster, down, serves } from './tag-cluster.ts'
+import { a, b, createCluster, down, name, serves } from './tag-cluster.ts'
 
 describe('resolveTags: current', () => {
   it('requests no tag that the cluster lacks, and follows the registry otherwise', async () => {
@@ -78,7 +78,7 @@ describe('resolveTags: current', () => {
     })
   }
 
-  it('an import wins without a request, even after a pull and a restart of its node, until it is removed', async () => {
+  it("Starling's import wins without a request, even after a pull and a restart of its node, until it is removed", async () => {
     const { state, start } = createCluster()
     const [importer, other] = [await start(0), await start(1)]
     await other.pull(a)
@@ -140,15 +140,52 @@ describe('resolveTags: current', () => {
     assert.deepEqual(await node.pull(), ['moved', b])
   })
 
-  it('a build follows the registry once it is pushed', async () => {
+  for (const origin of ['ctr', 'built'] as const)
+    it(`an image that is ${origin === 'ctr' ? "another tool's import" : origin} yields to the registry, and is the newest in an outage`, async () => {
+      const { state, start } = createCluster()
+      const [importer, other] = [await start(0), await start(1)]
+      await other.pull(a)
+      state.wallMs += 5_000
+      importer.put(b, origin)
+      assert.deepEqual(await other.pull(), ['unchecked', b])
+      state.registry = serves(a)
+      for (const node of [other, importer]) assert.deepEqual((await node.pull())[1], a)
+    })
+
+  it("a tarball's age is that of its image, once K3s has labelled it", async () => {
     const { state, start } = createCluster()
-    const [builder, other] = [await start(0), await start(1)]
-    builder.put(a, 'built')
-    state.registry = serves(b)
-    assert.deepEqual(await other.pull(), ['import', a])
-    builder.put(a, 'pulled')
-    assert.deepEqual(await other.pull(), ['moved', b])
+    const [importer, other] = [await start(0), await start(1)]
+    await other.pull(a)
+    state.wallMs += 5_000
+    for (const origin of ['ctr', 'k3s'] as const) importer.put(b, origin)
+    assert.deepEqual(await other.pull(), ['unchecked', a])
   })
+
+  for (const isRestarted of [false, true])
+    it(`Starling can take over another tool's import${isRestarted ? ' while the node is stopped' : ''}`, async () => {
+      const { state, start } = createCluster()
+      const [importer, other] = [await start(0), await start(1)]
+      state.registry = serves(a)
+      importer.put(b, 'ctr')
+      assert.deepEqual(await other.pull(), ['moved', a])
+      if (isRestarted) await start(0, { digest: b, origin: 'imported', updatedMs: state.wallMs + 5_000 })
+      else importer.put(b, 'imported')
+      assert.deepEqual(await other.pull(), ['import', b])
+    })
+
+  for (const [origin, hasPin, basis] of [
+    ['imported', false, 'import'],
+    ['pulled', true, 'import'],
+    ['pulled', false, 'moved'],
+    ['ctr', false, 'moved'],
+  ] as const)
+    it(`a saved note without an importer leads to ${basis} if the tag is now ${origin}${hasPin ? ', and Starling has pinned the build' : ''}`, async () => {
+      const { state, start, saved } = createCluster()
+      saved.set(0, { sinceMs: 0, notes: [{ ...name, key: '', kind: 'imported', digest: b, sequence: 9 }] })
+      await start(0, { digest: b, origin, hasPin })
+      state.registry = serves(a)
+      assert.equal((await (await start(1)).pull())[0], basis)
+    })
 
   it('counts the holders of latest together, whether or not they share that tag', () => {
     const [one, two] = [fakeMember('one').record.peerId, fakeMember('two').record.peerId]

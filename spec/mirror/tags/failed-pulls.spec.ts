@@ -32,6 +32,7 @@ function failuresWith(
     pulls: { unserved: () => undefined },
     check: async () => check,
     isHeld: () => isHeld,
+    heldBuilds: () => [],
     repositoryOf: () => ({ isPrivate: false, tags: [] }),
     listPods: undefined,
     originalsOf: (_, asked) => [asked],

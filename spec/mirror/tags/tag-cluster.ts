@@ -17,7 +17,8 @@ export const [a, b] = [fakeDigest('a'), fakeDigest('b')]
 export const serves = (digest: Digest): TagCheck => ({ state: 'served', digest })
 export const down: TagCheck = { state: 'down', problem: 'no response' }
 
-type Origin = 'pulled' | 'imported' | 'built' | 'ended'
+/** `imported` is by Starling, `ctr` by another tool, and `k3s` that import once K3s has labelled it. */
+type Origin = 'pulled' | 'imported' | 'ctr' | 'k3s' | 'built' | 'ended'
 
 function contentOf(target: Digest, origin: Origin) {
   const labels =
@@ -26,7 +27,9 @@ function contentOf(target: Digest, origin: Origin) {
     image: {
       ...stored,
       target,
-      ...(origin === 'imported' && { imported: true as const }),
+      ...(['imported', 'ctr', 'k3s'].includes(origin) && { imported: true as const }),
+      ...(origin === 'imported' && { importer: 'starling' as const }),
+      ...(origin === 'k3s' && { importer: origin }),
       ...(origin === 'ended' && { isImportEnded: true as const }),
     },
     blobs: [{ digest: target, sizeBytes: 1, children: [], ...labels }],
@@ -44,7 +47,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
 
   async function start(
     index: number,
-    found?: { digest: Digest; origin: Origin; updatedMs?: number },
+    found?: { digest: Digest; origin: Origin; updatedMs?: number; hasPin?: boolean },
     skewMs = 0,
   ) {
     const groups = new Map<string, readonly TagNote[]>()
@@ -131,10 +134,13 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
       apply({ type: 'image-put', ...contentOf(digest, origin) }, digest)
     await notes.start()
     const content = found && contentOf(found.digest, found.origin)
+    const pins = found?.hasPin
+      ? [{ ...contentOf(found.digest, 'imported').image, name: `registry.test/web@${found.digest}` }]
+      : []
     apply(
       {
         type: 'snapshot',
-        images: content ? [{ ...content.image, updatedMs: found.updatedMs ?? 0 }] : [],
+        images: content ? [{ ...content.image, updatedMs: found.updatedMs ?? 0 }, ...pins] : [],
         blobs: content?.blobs ?? [],
       },
       found?.digest,
@@ -162,5 +168,5 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
       },
     }
   }
-  return { state, start, announced, created, architectures }
+  return { state, start, saved, announced, created, architectures }
 }

@@ -82,7 +82,13 @@ function imageOf(entry: unknown): StoreImage | undefined {
   // A layout has no source labels, so only the image's labels show that Starling has copied it from a peer.
   const labels = annotations as Labels
   const isCopy = imageLabels.managed in labels && !isFromArchive(labels)
-  return { namespace: layoutNamespace, name, target: digest, ...(isCopy && { pulled: true }) }
+  return {
+    namespace: layoutNamespace,
+    name,
+    target: digest,
+    ...(isCopy && { pulled: true }),
+    ...(isFromArchive(labels) && { importer: 'starling' }),
+  }
 }
 
 /** Returns the full image name from an entry's annotations, or undefined if it has no valid one. */

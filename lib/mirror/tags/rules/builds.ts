@@ -20,13 +20,13 @@ export const isDeliberate = ({ kind }: Pick<TagNote, 'kind'>): boolean =>
 export const isOfImport = (note: TagNote): boolean => isDeliberate(note) || note.kind === 'copied'
 
 /**
- * The imported builds that take precedence over the registry. An import loses that to a build that the registry has served since, as for
- * `starling spread`. Version 0.8.0 announces a preloaded archive as an import with the sequence number 0.
+ * The builds that take precedence over the registry, which only Starling's own imports do. An import loses that to a build that the
+ * registry has served since, as for `starling spread`.
  */
 export function definingImports(notes: readonly TagNote[]): Digest[] {
   const isNewest = ({ digest, sequence }: TagNote) =>
     sequence > newest(notes.filter((other) => other.kind === 'served' && other.digest !== digest))
-  return notes.filter((note) => isDeliberate(note) && isNewest(note)).map(({ digest }) => digest)
+  return notes.filter((note) => note.kind === 'imported' && isNewest(note)).map(({ digest }) => digest)
 }
 
 export interface BuildFacts {

@@ -5,13 +5,18 @@ import type { Obstacle } from '../../../base/core/lookup.ts'
 import { withoutProxyHint } from '../../../base/core/proxy-hint.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type { TagCheck } from '../../../base/core/tag-check.ts'
+import { oldBuildRule } from './tag-decision.ts'
 
 export type FailureFacts = {
   readonly registry: string
   /** Whether the cluster holds the name or the part. */
   readonly isHeld: boolean
 } & (
-  | { readonly step: 'manifest' | 'layer' }
+  | {
+      readonly step: 'manifest' | 'layer'
+      /** The cluster holds a public build under the tag, which the registry has replaced. */
+      readonly hasOldBuild?: boolean
+    }
   | {
       readonly step: 'name'
       /** Starling's own request, after containerd's. */
@@ -98,7 +103,7 @@ export function diagnose(
 }
 
 function ofPart(
-  { registry, step, isHeld }: FailureFacts,
+  { registry, step, isHeld, hasOldBuild }: Exclude<FailureFacts, NameFacts>,
   isDown: boolean,
   known: Circumstances,
 ): Explanation {
@@ -107,7 +112,7 @@ function ofPart(
   const reason = isHeld ? `no peer has served ${part}` : missing
   if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport(known) }
   return {
-    reason: `${reason}, and ${registry} does not serve it`,
+    reason: `${reason}, and ${registry} does not serve it${hasOldBuild ? `; ${oldBuildRule}` : ''}`,
     fix:
       step === 'layer'
         ? `push the image again, or check the storage of ${registry}`

@@ -10,7 +10,7 @@ export type PublicBasis = 'import' | 'setting' | 'served'
 export interface TagFacts {
   /** The builds that the cluster holds under the tag. */
   readonly held: readonly Digest[]
-  /** An import defines the tag for the pull's platform. */
+  /** One of Starling's imports defines the tag for the pull's platform. */
   readonly isImport: boolean
   /** Undefined if hosts.toml has no second entry, so that a miss is final. */
   readonly entry: MirrorEntry | undefined
@@ -22,6 +22,8 @@ export interface TagFacts {
   readonly check?: TagCheck | undefined
   /** The last pull could not download the registry's build, and Starling cannot either. */
   readonly hasDownloadFailed?: boolean
+  /** The pulling pod is known to have a policy other than `Always`. */
+  readonly acceptsOldBuild?: boolean
   /** The registry sends a page in place of the manifest, and containerd has received it too. It never reaches the second entry. */
   readonly hasPage?: boolean
   /** The last pull was left to the registry, and has stored no image. */
@@ -40,7 +42,11 @@ export interface TagFacts {
  * - `unchecked`: the registry cannot serve the tag, so the cluster does.
  * - `cluster`: no registry was requested, because there is none or no node has the tag.
  */
-export type TagDecision = { readonly detail: string } & (
+export type TagDecision = {
+  readonly detail: string
+  /** The registry has named a build that it does not serve, so any other build is known to be old. */
+  readonly isReplaced?: true
+} & (
   | {
       readonly basis: 'unchanged' | 'moved'
       readonly digest: Digest
@@ -61,7 +67,7 @@ const delegated = (why: string): TagDecision => ({
 })
 
 /**
- * Imports come first, then the registry, and then the cluster. Call it only for a build that `imageAccess` has opened. Without a
+ * Starling's imports come first, then the registry, and then the cluster. Call it only for a build that `imageAccess` has opened. Without a
  * `check`, the result `registry` means that one is needed.
  */
 export function decideTag(registry: string, facts: TagFacts): TagDecision {
@@ -77,16 +83,32 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
   if (check.state === 'no-upstream')
     return { basis: 'cluster', detail: `containerd has no endpoint that resolves tags of ${registry}` }
   if (facts.hasPage && mayReplaceRegistry) return unchecked(pageProblem(registry))
-  if (facts.hasDownloadFailed && mayReplaceRegistry)
-    return unchecked(`${registry} does not serve the content of its build`)
+  if (!facts.hasDownloadFailed || !mayReplaceRegistry) return decideByCheck(registry, check, facts)
+  const problem = `${registry} does not serve the content of its build`
+  // The download was that of a page, which names no build.
+  if ('page' in check) return unchecked(problem)
+  if (facts.acceptsOldBuild) return { ...unchecked(problem), isReplaced: true }
+  const decision = decideByCheck(registry, check, facts)
+  return decision.basis === 'unchecked'
+    ? decision
+    : { ...decision, detail: `${problem}, and ${oldBuildRule}`, isReplaced: true }
+}
+
+export const oldBuildRule = 'an old build is served only to a waiting pod whose imagePullPolicy is not Always'
+
+function decideByCheck(
+  registry: string,
+  check: Exclude<TagCheck, { state: 'no-upstream' }>,
+  facts: TagFacts,
+): TagDecision {
   if (check.state === 'served') {
     const { digest, head } = check
-    return held.includes(digest)
+    return facts.held.includes(digest)
       ? { basis: 'unchanged', digest, head, detail: `${registry} confirms ${digest}` }
       : { basis: 'moved', digest, head, detail: `the tag has moved: ${registry} serves ${digest}` }
   }
   // Containerd may wait for a silent registry for ever.
-  const usesCluster = entry === undefined ? predictsFailure(check, facts) : 'isSilent' in check
+  const usesCluster = facts.entry === undefined ? predictsFailure(check, facts) : 'isSilent' in check
   const problem = problemOf(registry, check)
   return usesCluster ? unchecked(problem) : delegated(problem)
 }
