@@ -162,9 +162,9 @@ it('a holder keeps serving after the renewal of its certificates', async () => {
 it('a node reports a peer with another value of private', async (t) => {
   t.after(() => cluster.reload({}))
   const differs = () => a.problems().includes('PRIVATE_SETTING_DIFFERS')
-  await a.reload({ private: 'credentials' })
+  await a.reload({ private: [] })
   await becomes(differs, true)
-  await b.reload({ private: 'credentials' })
+  await b.reload({ private: [] })
   await becomes(differs, false)
 })
 
