@@ -117,7 +117,7 @@ export function explainTag(
   const resolve = resolveTagsOf(config, registry)
   if (!isSharedTag(offerFilter(config), network.catalog, { registry, repository, tag }, resolve)) {
     const why =
-      tag === 'latest' && config.shareLatest !== true && resolve !== 'current'
+      tag === 'latest' && !config.shareLatest && resolve !== 'current'
         ? 'shareLatest is off'
         : 'it is excluded'
     return stepOf(
