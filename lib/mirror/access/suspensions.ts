@@ -111,12 +111,13 @@ export class Suspensions implements Service {
   repeat(): void {
     const { catalog, hasRecord, periodMs, clock } = this.#options
     const affected = catalog.registries().filter((registry) => this.hasAny({ registry, repository: '*' }))
-    const own = affected.length === 0 ? [] : this.#ownRecords()
-    for (const account of [...own, ...this.#events.values()]) {
-      if (!affected.includes(account.registry)) continue
-      const value = Math.max(0, ...this.#valuesOf(refusalMark(account)))
-      if (value > 0) this.#add({ ...account, value })
-    }
+    const accounts = affected.length === 0 ? [] : [...this.#ownRecords(), ...this.#events.values()]
+    for (const same of Map.groupBy(
+      accounts,
+      ({ registry, repository }) => `${registry}/${repository}`,
+    ).values())
+      for (const account of same[0] && this.hasAny(same[0]) ? same : [])
+        this.#add({ ...account, value: Math.max(0, ...this.#valuesOf(refusalMark(account))) })
     // A pod that keeps running renews its record without a pull, so a refusal can outlast the period.
     const sinceMs = clock.wallMs() - (periodMs() ?? Infinity)
     const isNeeded = (event: AccountEvent) =>

@@ -63,7 +63,8 @@ export function reportedResponse(
   name: PulledName,
 ): 'refusal' | 'failure' | 'withheld' | undefined {
   const has = (pattern: RegExp) => pullErrors.some((text) => mentions(text, name) && pattern.test(text))
-  if (has(/: 40[13]\b|: pull access denied/)) return 'refusal'
+  // The kubelet lists an error for each of the pod's secrets, and a valid one may only have been limited.
   if (has(/: (?:408|420|429|5\d\d)\b/)) return 'failure'
+  if (has(/: 40[13]\b|: pull access denied/)) return 'refusal'
   return has(/not found, or not authorized at |: not found$/) ? 'withheld' : undefined
 }
