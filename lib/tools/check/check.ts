@@ -151,7 +151,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
       socket: store.socket,
       certsDir: hostsFolderOf(config),
       file: options.containerdConfig,
-      lazyPulls: config.transfer?.lazyPulls,
+      lazyPulls: config.transfer.lazyPulls,
       retainLayers: config.retainLayers,
     }
     const containerdChecks = containerd?.filter(
