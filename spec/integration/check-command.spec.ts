@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import http from 'node:http'
 import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
@@ -66,6 +66,18 @@ describe('starling check', () => {
       'tags: ok',
       'private: ok',
     ])
+  })
+
+  it('only warns if hosts.toml was written before tags were checked', async () => {
+    const node = cluster.node(0)
+    const earlier = join(node.dir, 'earlier.yaml')
+    await writeFile(earlier, `${await readFile(node.configFile, 'utf8')}resolveTags: true\n`)
+    const configure = (file: string) =>
+      runOrFail(process.execPath, [starlingBin, 'configure', '--config', file])
+    await configure(earlier)
+    const { code, lines } = await check(node)
+    await configure(node.configFile)
+    assert.deepEqual([code, lines.find(({ what }) => what === 'hosts.toml')?.code], [0, 'HOSTS_INCOMPLETE'])
   })
 
   it("lists the running node's other problems with their codes and fixes", async () => {

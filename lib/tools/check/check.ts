@@ -13,6 +13,7 @@ import { type ConfigureResult, planHostsChange } from '../../adapters/hosts-toml
 import { refusedPulls } from '../../adapters/hosts-toml/hosts-coverage.ts'
 import { readHosts } from '../../adapters/hosts-toml/hosts-folder.ts'
 import { isGenerated } from '../../adapters/hosts-toml/hosts-lookup.ts'
+import { ownerOf } from '../../adapters/hosts-toml/hosts-toml.ts'
 import { readRegistries } from '../../base/config/config-files.ts'
 import { mirrorUrl } from '../../base/config/mirror-url.ts'
 import { rancherFiles, rancherLines } from '../../base/config/rancher-registries.ts'
@@ -22,6 +23,7 @@ import { type CheckLine, type CheckResult, finding, ok, warning, wrong } from '.
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
 import { describeError } from '../../base/core/errors.ts'
+import { secondEntryHeader } from '../../base/core/mirror-header.ts'
 import type { StatusView } from '../../base/core/ops-view.ts'
 import type { CodeOf } from '../../base/core/problems.ts'
 import { canonicalRegistry } from '../../base/core/reference.ts'
@@ -277,6 +279,17 @@ function hostsResult({ changes, refused, certsDir }: ConfigureResult): CheckResu
   if (first !== undefined) return wrong('HOSTS_BROKEN', `${first.folder}: ${first.reason}; ${first.hint}`)
   if (changes.length === 0) return ok(`${certsDir} is up to date`)
   const files = changes.length === 1 ? '1 file' : `${changes.length} files`
+  // Pulls use the mirror without that entry too. Starling only cannot see that containerd has failed at the registry.
+  const gainsSecondEntry = ({ before, after }: ConfigureResult['changes'][number]) =>
+    before !== undefined &&
+    ownerOf(before) !== 'foreign' &&
+    !before.includes(secondEntryHeader) &&
+    after?.includes(secondEntryHeader)
+  if (changes.every(gainsSecondEntry))
+    return warning(
+      'HOSTS_INCOMPLETE',
+      `the mirror's second entry, which resolveTags: current uses in an outage, is missing from ${files} in ${certsDir}; ${advice.configure()}`,
+    )
   return wrong('HOSTS_OUTDATED', `${certsDir} is out of date, ${files} would change; ${advice.configure()}`)
 }
 
