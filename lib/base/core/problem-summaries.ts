@@ -71,7 +71,6 @@ export const problemSummaries = {
   PRIVATE_EXPOSED: 'any pod can pull images that may be private',
   PRIVATE_UNENFORCEABLE: 'no endpoint can authorize private pulls',
   PRIVATE_NOT_SERVED: 'the plain listener serves no private images',
-  CREDENTIALS_AT_RISK: 'a compromised peer could obtain pull credentials',
   EMBEDDED_MIRROR_ON: 'the embedded mirror of K3s or RKE2 is on',
   EMBEDDED_MIRROR_NEEDED: 'some pulls need the embedded mirror',
   PULL_FAILING: 'a pull fails',

@@ -162,7 +162,6 @@ export const problemCatalog = {
   ),
   PRIVATE_UNENFORCEABLE: error('Configure only endpoints that require credentials for that registry'),
   PRIVATE_NOT_SERVED: warning('Connect containerd to the TLS listener'),
-  CREDENTIALS_AT_RISK: warning(() => set({ 'transfer.mode': 'proxy' })),
   EMBEDDED_MIRROR_ON: warning(
     (node) => `Run ${command('check', node)}, and then turn off embedded-registry in K3s or RKE2`,
   ),
