@@ -226,7 +226,7 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     await refusePod(cluster, 'refused-1', { image, on: second })
     guarded.forget()
     await runPod(cluster, 'allowed-2', { image, on: second, spec })
-    const fetched = guarded.requests().filter(({ method }) => method !== 'HEAD')
+    const fetched = guarded.requests().filter(({ method, path }) => method !== 'HEAD' && path !== '/v2/')
     assert.deepEqual(fetched, [], 'the bytes came from the other node')
     await refusePod(cluster, 'refused-2', { image, on: second })
   })

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { cp, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { describe, it } from 'node:test'
+import { describe, it, type TestContext } from 'node:test'
 import { parse } from 'yaml'
 import { eventually } from '../../support/eventually.ts'
 import { chart } from '../../support/kube/chart.ts'
@@ -18,9 +18,11 @@ const releasedChart = async () => join(await releasedBin(), '../../deploy/helm/s
 export function helmUpgradeTests(getCluster: () => KubeCluster): void {
   for (const program of ['helm3', 'helm'] as const)
     describe(`and its upgrades with ${program}`, { skip: skipWithoutReleased() }, () => {
-      function open(name: string) {
+      function open(test: TestContext, name: string) {
         const namespace = `${program}-${name}`
         const release = releaseIn(getCluster(), program, namespace)
+        // Its pods would take the host ports during the main release's next rollout.
+        test.after(() => release.helm('uninstall', 'starling'))
         const file = async (key: string) =>
           parse(atob(JSON.parse(await release.kubectl('get', 'secret', 'starling', '-o=json')).data[key]))
         return {
@@ -35,8 +37,8 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         }
       }
 
-      it('adopts the new defaults, unless the operator has or may have chosen a value', async () => {
-        const { helm, install, upgrade, rules } = open('defaults')
+      it('adopts the new defaults, unless the operator has or may have chosen a value', async (test) => {
+        const { helm, install, upgrade, rules } = open(test, 'defaults')
         const safe = ['credentials', 'current', 'namespaces', true]
         await install(await releasedChart())
         for (const flags of [[], ['--reset-then-reuse-values']]) {
@@ -58,34 +60,38 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         assert.deepEqual(await rules(), [[], true, false, false])
         await upgrade('--reset-then-reuse-values')
         assert.deepEqual(await rules(), [[], true, 'namespaces', false])
-        await helm('uninstall', 'starling')
       })
 
-      it('refuses removed settings, and deletes them with the options that it prints', async () => {
-        const { helm, install, upgrade, rules, file } = open('removed')
+      it('refuses removed settings, and deletes them with the options that it prints', async (test) => {
+        const { helm, install, upgrade, rules, file } = open(test, 'removed')
         await install(
           await releasedChart(),
           '--set=private=auto,resolveTags.a\\.test=fresh,config.transfer.mode=proxy,config.transfer.metered=true',
-          '--set-json=mirrors={"*": null, "a.test": {}}',
         )
         const message = await upgrade('--reuse-values').then(() => assert.fail('upgraded'), String)
         const options = [...message.matchAll(/--set '(\S+=null)'/g)].map(([, option]) => `--set=${option}`)
-        assert.equal(options.length, 4, message)
+        assert.equal(options.length, 3, message)
         await upgrade('--reset-then-reuse-values', ...options)
         assert.deepEqual((await rules()).slice(0, 2), ['credentials', { '*': 'current' }])
         assert.deepEqual((await file('config.yaml')).transfer, { metered: true })
+
+        await install(await releasedChart(), '--set-json=mirrors={"*": null, "a.test": {}}')
+        await assert.rejects(upgrade('--reset-then-reuse-values'), /"\*" without a value/)
+        const edited = join(getCluster().dir, `${program}-values.yaml`)
+        const values = await helm('get', 'values', 'starling', '--output=yaml')
+        await writeFile(edited, values.replace(/^.*'\*'.*\n/m, ''))
+        await upgrade('--reset-values', '--values', edited)
         assert.deepEqual((await file('registries.yaml')).mirrors, { 'a.test': {} })
-        await helm('uninstall', 'starling')
       })
 
-      it('refuses a release before 0.14.0 until it is paused, and its keys are protected', async () => {
+      it('refuses a release before 0.14.0 until it is paused, and its keys are protected', async (test) => {
         const { dir, control } = getCluster()
-        const { helm, kubectl, install, upgrade, keys, namespace } = open('paused')
+        const { kubectl, install, upgrade, keys, namespace } = open(test, 'paused')
         const old = join(dir, namespace)
         await cp(await releasedChart(), old, { recursive: true })
         const file = join(old, 'Chart.yaml')
         await writeFile(file, (await readFile(file, 'utf8')).replaceAll('0.14.0', '0.13.0'))
-        await install(old)
+        await install(old, '--set=image.tag=0.14.0')
         const first = await eventually(keys, waiting)
         await assert.rejects(upgrade(), /0\.13\.0 is running.*kubectl-starling pause/)
 
@@ -98,7 +104,6 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         await control.kubectl(...(/kubectl (annotate .*=keep)/.exec(message)?.[1] ?? message).split(' '))
         await upgrade()
         assert.deepEqual(await keys(), first)
-        await helm('uninstall', 'starling')
       })
     })
 }

@@ -6,13 +6,15 @@ import { rootCertificates } from 'node:tls'
 import { readContainerdFiles } from '../../../lib/adapters/containerd-config/containerd-config.ts'
 import { pullsInParallel } from '../../../lib/adapters/containerd-config/soci.ts'
 import { readHostCa } from '../../../lib/base/system/host-ca-files.ts'
-import { adoptHostProxy, saveHostProxy } from '../../../lib/base/system/host-proxy-file.ts'
+import { saveHostProxy } from '../../../lib/base/system/host-proxy-file.ts'
+import { main } from '../../../lib/tools/cli/node-main.ts'
 import { copyHostCas } from '../../../lib/tools/cluster-installer/pod/host-cas.ts'
 import { onHost } from '../../../lib/tools/cluster-installer/pod/host-files.ts'
 import { readHostProxy } from '../../../lib/tools/cluster-installer/pod/host-proxy.ts'
 import { isSharedMount, noContainerd } from '../../../lib/tools/cluster-installer/pod/inspect.ts'
 import { embeddedTable } from '../../adapters/hosts-toml/k3s-model.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
+import { runInProcess } from '../guards/scene.ts'
 
 const pem = (body: string, label = 'CERTIFICATE') =>
   `-----BEGIN ${label}-----\r\n${body}\r\n-----END ${label}-----\n`
@@ -132,17 +134,13 @@ it('finds the proxy that RKE2 passes to containerd, and none without a service',
   assert.deepEqual(await readHostProxy(other.path), {})
 })
 
-it("uses containerd's proxy unless the operator has set a variable", async () => {
+it("a command in a pod uses containerd's proxy, unless the operator has set a variable", async (t) => {
   await using dir = await tempFolder('proxy')
   await saveHostProxy(dir.path, { HTTPS_PROXY: 'http://proxy' })
-  const proxyWith = (own: NodeJS.ProcessEnv) => {
+  for (const [own, expected] of [[{}, 'http://proxy'], [{ https_proxy: '' }], [{ NO_PROXY: '*' }]] as const) {
     const env: NodeJS.ProcessEnv = { STARLING_HOST_CA_DIR: dir.path, ...own }
-    adoptHostProxy(env)
-    return env.HTTPS_PROXY
+    const { mock } = t.mock.property(process, 'env', env)
+    await runInProcess(main, ['agent', '--help']).finally(() => mock.restore())
+    assert.equal(env.HTTPS_PROXY, expected)
   }
-  assert.deepEqual([{}, { https_proxy: '' }, { NO_PROXY: '*' }].map(proxyWith), [
-    'http://proxy',
-    undefined,
-    undefined,
-  ])
 })

@@ -22,7 +22,7 @@
 {{- end }}
 {{- $mirrors := .Values.mirrors | default dict }}
 {{- if and (kindIs "invalid" (get $mirrors "*")) (gt (len $mirrors) 1) }}
-{{- $problems = append $problems `mirrors has "*" without a value beside other registries; write "*": {} to share every registry, or delete that line to share only the others. To delete it from the release, upgrade with --reset-then-reuse-values --set 'mirrors.*=null'` }}
+{{- $problems = append $problems `mirrors has "*" without a value beside other registries; write "*": {} to share every registry, or delete that line to share only the others. If it is in the release, save the output of helm get values --output yaml, edit that file, and upgrade with --reset-values --values FILE` }}
 {{- end }}
 {{- /* The charts before 0.9.0 had no keepUsed, and the defaults private: [] and resolveTags: true. */}}
 {{- if and (not (.Values.keepUsed | default dict).period) (or (eq (toJson .Values.private) "[]") (eq (toJson .Values.resolveTags) "true")) .Release.IsUpgrade }}
