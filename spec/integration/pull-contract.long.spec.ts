@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import { startRealContract } from '../mirror/access/histories/contract/real-world.ts'
@@ -15,12 +17,8 @@ import { describeFinding } from '../mirror/access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { skipLab } from './containerd-lab.ts'
-
-/** Version 0.7.0, the last one whose grants have no basis. */
-const release = '7e43d5e8'
 
 describe('pulls with real containerd, compared with a node without Starling', { skip: skipLab }, () => {
   let world: Awaited<ReturnType<typeof startRealContract>>
@@ -70,8 +68,8 @@ describe('pulls with real containerd, compared with a node without Starling', { 
 
   it('keep the contract through a generated history', { skip: beyondGate }, () => run(simulationSeed(1), 16))
 
-  it("check the previous release's grants again once the registry responds, and explain their basis", {
-    skip: beyondGate || skipWithoutReleased(release),
+  it('check stored grants without a basis again once the registry responds, and explain their basis', {
+    skip: beyondGate,
   }, async () => {
     const { upstreams, lab, registry } = world
     const holder = lab.node(0).starling
@@ -79,20 +77,28 @@ describe('pulls with real containerd, compared with a node without Starling', { 
     const basisOf = async (name: string, node = 0) =>
       (await lab.node(node).starling.ops<ExplainView>(`explain/${name}`)).basis
     const waiting = { timeoutMs: 90_000, intervalMs: 250 }
+    const manifests: unknown[] = []
     for (const repository of ['open/old', 'team/old']) {
       const image = await buildImage({ seed: repository, layers: [{ sizeBytes: 500 }] })
       upstreams.push(repository, '1', image)
-      upstreams.pulled(repository, '1', image)
+      // A row as in the recorded evidence of 7e43d5e8, from an endpoint that is gone.
+      manifests.push([
+        `${registry}/${repository} ${image.root.digest}`,
+        true,
+        Date.now(),
+        true,
+        '5be6e100',
+        null,
+      ])
     }
     upstreams.state.registry = 'up'
-    await world.setEndpoints('mirror')
-    await world.replace(0, await releasedBin(release))
-    for (const name of [open, closed]) assert.ok(await world.pull(0, name, true))
-    await eventually(() => basisOf(closed, 1), waiting)
-
-    // The upgrade happens in an outage, after the other mirror is gone.
-    upstreams.state.registry = 'failing'
     await world.setEndpoints('registry')
+    for (const name of [open, closed]) assert.ok(await world.pull(0, name, true))
+
+    // The upgrade happens in an outage.
+    await holder.stop()
+    upstreams.state.registry = 'failing'
+    await writeFile(join(holder.dir, 'data', 'public-images'), JSON.stringify({ version: 1, manifests }))
     await world.replace(0)
     await eventually(async () => (await basisOf(open, 1))?.kind === 'provisional', waiting)
     assert.ok(await world.pull(1, open, false))

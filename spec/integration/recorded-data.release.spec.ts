@@ -11,7 +11,7 @@ import {
   skipRecordedImages,
 } from '../support/recorded-nodes.ts'
 import { type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
-import { pull } from './import-lab.ts'
+import { listImports, localId, nameOf, pull, startImportLab } from './import-lab.ts'
 
 const waiting = { timeoutMs: 60_000, intervalMs: 250 }
 
@@ -49,5 +49,43 @@ describe('a node that starts on the data of an earlier release', {
     const name = `${registry}/open/pinned:1`
     await eventually(async () => (await pinsOn(lab.node(1))) === `${name} false`, waiting)
     assert.equal(await pinsOn(lab.node(0)), `${name} true`)
+  })
+
+  it('keeps the imports of 0.6.0 pinned and public, and moves no tag back', async () => {
+    await using undo = new AsyncDisposableStack()
+    const { lab, pinnedOn, setRunning, succeed } = await startImportLab(undo, {
+      started: 0,
+      smallNodes: [],
+    })
+    const [app, web] = [`${registry}/team/app:1`, `${registry}/team/web:latest`]
+    const imageOf = (seed: string) => buildImage({ seed, layers: [{ sizeBytes: 500 }] })
+    // The first two nodes have imported `old` and `superseded`, and then pulled `newer`.
+    const [old, superseded, newer] = [
+      await imageOf('old'),
+      await imageOf('superseded'),
+      await imageOf('newer'),
+    ]
+    for (const [index, recorded] of recordedCluster('ad914ed2', 'imports').nodes.entries()) {
+      const { starling, containerd } = lab.node(index)
+      await restoreNode(recorded, { dataDir: join(starling.dir, 'data'), socket: containerd.socket })
+    }
+    for (const node of lab.nodes) await setRunning(node, true)
+    const [holders, other] = [lab.nodes.slice(0, 2), lab.node(2)]
+    const names = [app, `${registry}/team/web@${superseded.root.digest}`]
+    await eventually(async () => {
+      const complete = (await listImports(other)).filter(({ state }) => state === 'complete')
+      return (
+        assert.deepEqual(
+          complete.map(({ name }) => name),
+          names,
+        ) ?? true
+      )
+    }, waiting)
+    for (const image of [old, superseded]) assert.deepEqual(await pinnedOn(image), holders.map(nameOf))
+    for (const node of holders) assert.equal(await localId(node, web), newer.config.digest)
+    await succeed('import', '--repair')
+    assert.equal(await eventually(() => pull(other, app), waiting), old.config.digest)
+    await succeed('remove', app, '--yes')
+    assert.deepEqual(await pinnedOn(old), [])
   })
 })

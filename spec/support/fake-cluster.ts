@@ -162,7 +162,6 @@ export function fakeCatalog(state: FakeCatalogState): CatalogService {
     markedPeers: () => [],
     markValues: () => () => [],
     lacksParts: () => false,
-    carriesGrants: () => true,
     hasCompared: () => state.compared !== false,
     hasLocal: (registry, digest) => holdersOf(registry, digest).some((member) => member.self),
     registryOf: (repository) => {

@@ -162,11 +162,8 @@ export interface CatalogService extends Service {
   /** Call when a damaged blob is withdrawn or restored. */
   reconsider(digest: Digest): void
   setMirrors(mirrors: MirrorSet): void
-  /**
-   * @param registries the member's mirrored registries, which a wildcard on this node then includes
-   * @param features the `memberFeatures` of its record
-   */
-  setOriginState(origin: PeerId, state: OriginState, registries?: readonly string[], features?: number): void
+  /** @param registries the member's mirrored registries, which a wildcard on this node then includes */
+  setOriginState(origin: PeerId, state: OriginState, registries?: readonly string[]): void
   /** Schedules a synchronization, because messages may have been lost with the connection. */
   connectionLost(peer: PeerId): void
   /** The registries that are joined now; with a wildcard they grow. */
@@ -200,9 +197,7 @@ export interface CatalogService extends Service {
   setGrants(grants: readonly Grant[], group: string): void
   /** The kinds of grant that live peers announce for an image. */
   peerGrants(image: BlobName): readonly GrantKind[]
-  /** False while a live member would take grants for tags, so that no node announces any. */
-  carriesGrants(): boolean
-  /** Replaces one group of this node's marks, such as a service's. They are announced only while `carriesGrants`. */
+  /** Replaces one group of this node's marks, such as a service's. */
   setMarks(marks: readonly CatalogMark[], group: string): void
   /** The other live nodes that announce a mark. */
   markedPeers(mark: CatalogMark): readonly PeerId[]
@@ -211,7 +206,7 @@ export interface CatalogService extends Service {
     registry: string,
     repository: string,
   ): (text: string) => readonly { readonly peerId: PeerId; readonly value: number }[]
-  /** Replaces one group of this node's tag notes. They are announced only while `carriesGrants`. */
+  /** Replaces one group of this node's tag notes. */
   setTagNotes(notes: readonly (TagName & TagNote)[], group: string): void
   /** The notes of the other live nodes on these builds of a tag. */
   peerTagNotes(name: TagName, digests: readonly Digest[]): readonly TagNote[]

@@ -298,7 +298,7 @@ export type WaitingRequest = Omit<BlobName, 'repository'> & { readonly isResume:
 export interface UploadLoad {
   /** The number of peers that are downloading from it. */
   readonly peers: number
-  /** The number of their running requests. Nodes of 0.2.0 and earlier do not declare it. */
+  /** The number of their running requests. */
   readonly requests?: number
   /** Its configured limit for each of them. Infinite if there is none. */
   readonly limitBytesPerSecond: number

@@ -72,20 +72,10 @@ export interface MemberRecord {
 
 /** Capabilities that peers must know of. */
 export const memberFeatures = {
-  /** The node understands the catalog's reserved tags. */
-  listedNames: 1,
   /** The node opens paired datagrams. */
   pairedDatagrams: 2,
-  /** The node understands the catalog's grants. */
-  grants: 4,
-  /** The node announces the pins of its imports, and responds to surveys. */
-  imports: 64,
-  /** The node responds to requests for kept copies. */
-  keptCopies: 4096,
-  /** The node keeps a private image without exposing it to its pods. */
-  maskedCopies: 8192,
-  /** The node announces tag notes under `resolveTags: current`. */
-  tagNotes: 1024,
+  /** Every member has these six. Nodes of 0.14.0 withdraw their grants and stop keeping images beside a member that does not set them. */
+  common: 1 | 4 | 64 | 1024 | 4096 | 8192,
 } as const
 
 /**

@@ -201,7 +201,6 @@ export function createCatalogService(options: CatalogOptions): CatalogService {
     setGrants: (grants, group) => announcePairs(context.local.grants.replace(grants, group)),
     setMarks: (marks, group) => announcePairs(context.local.marks.replace(marks.map(markGrant), group)),
     setTagNotes: (notes, group) => announcePairs(context.local.tagNotes.replace(notes.map(noteGrant), group)),
-    carriesGrants: () => true,
     leftOut: () => [...leftOut],
     setMirrors,
     setOriginState,

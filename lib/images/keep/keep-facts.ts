@@ -9,7 +9,7 @@ import type { Digest } from '../../base/core/digest.ts'
 import type { KeptImage } from '../../base/core/kept-image.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
-import { isReachable, type Member, memberFeatures } from '../../base/core/peer.ts'
+import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
@@ -23,8 +23,7 @@ import { rulesMark, type ServerRulesOptions } from './server-rules.ts'
 
 const maxIndexes = 4096
 
-const canKeep = ({ self, state, record }: Member) =>
-  self || (isReachable(state) && ((record.features ?? 0) & memberFeatures.keptCopies) !== 0)
+const canKeep = ({ self, state }: Member) => self || isReachable(state)
 
 function cached<V>(cache: Map<string, V>, key: string, create: () => V): V {
   const value = cache.get(key) ?? create()

@@ -159,7 +159,7 @@ function keepOnNetwork(
   function cluster() {
     const current = network()
     const isReady = current?.hasInventory() && current.store.status().state === 'connected'
-    if (!isReady || !current?.catalog.carriesGrants()) return undefined
+    if (!isReady || current === undefined) return undefined
     return keepCluster(current, (name) => settings.current().tagRules?.(name).resolve === 'current')
   }
 

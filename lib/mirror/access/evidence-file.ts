@@ -2,10 +2,18 @@
 
 import type { Logger } from '../../base/core/ports.ts'
 import { StateFile } from '../../base/system/state-file.ts'
+import type { ImportProof } from './rules/image-access.ts'
 import type { AccessVerdict } from './verdict.ts'
 
 /** Applies to each kind of evidence. The oldest entry is dropped. */
 export const maxEntries = 8_192
+
+/** A name that counts as an import. */
+export interface ImportEvidence {
+  readonly proof: ImportProof
+  /** `import`, or the `registry/repository` of the public image that root has renamed. Version 0.7.0 and earlier recorded none. */
+  readonly basis: string | undefined
+}
 
 export type EvidenceDocument = Readonly<Record<string, unknown>>
 

@@ -2,10 +2,18 @@
 // imports of version 0.5.0 and earlier, which are `registry@digest`. It applies only to the images that the node holds at its upgrade.
 
 import { dockerNamespace } from '../../base/core/store-view.ts'
-import type { Evidence } from './evidence.ts'
-import { type EvidenceDocument, listOf, readVerdicts } from './evidence-file.ts'
+import { type EvidenceDocument, type ImportEvidence, listOf, readVerdicts } from './evidence-file.ts'
 import type { LocalImage } from './imported-images.ts'
-import { type AccessVerdict, byDigest, supersedes } from './verdict.ts'
+import { type AccessVerdict, byDigest, type HeldImage, type ManifestName, supersedes } from './verdict.ts'
+
+/** The part of `Evidence` that receives the result. */
+interface NamedEvidence {
+  verdict(name: ManifestName): AccessVerdict | undefined
+  verdictOfImage(image: HeldImage): AccessVerdict | undefined
+  setVerdict(name: ManifestName, verdict: AccessVerdict): void
+  importOf(image: HeldImage): ImportEvidence | undefined
+  setImport(image: HeldImage, record: ImportEvidence): void
+}
 
 export interface UnnamedEvidence {
   /** By `registry/repository`. */
@@ -27,7 +35,7 @@ export function unnamedEvidenceIn(saved: EvidenceDocument): UnnamedEvidence | un
 export function nameEvidence(
   unnamed: UnnamedEvidence,
   images: readonly LocalImage[],
-  evidence: Evidence,
+  evidence: NamedEvidence,
 ): void {
   for (const image of images) {
     const name = byDigest(image, image.digest)
@@ -41,7 +49,11 @@ export function nameEvidence(
 }
 
 /** Those versions also recorded a private image that was imported under another name, and a build that Docker has pushed since. */
-function nameImport({ imported, confirmed }: UnnamedEvidence, image: LocalImage, evidence: Evidence): void {
+function nameImport(
+  { imported, confirmed }: UnnamedEvidence,
+  image: LocalImage,
+  evidence: NamedEvidence,
+): void {
   const { registry, digest, provenance, stored } = image
   const key = `${registry}@${digest}`
   if (!imported.has(key) || provenance === 'built' || provenance === 'staged') return

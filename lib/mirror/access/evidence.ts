@@ -5,20 +5,21 @@ import { isDigest } from '../../base/core/digest.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { isRegistryHost, isRepository, isTag } from '../../base/core/reference.ts'
 import type { StateFile } from '../../base/system/state-file.ts'
-import { type EvidenceDocument, jsonFile, listOf, maxEntries, readVerdicts, rowsOf } from './evidence-file.ts'
+import {
+  type EvidenceDocument,
+  type ImportEvidence,
+  jsonFile,
+  listOf,
+  maxEntries,
+  readVerdicts,
+  rowsOf,
+} from './evidence-file.ts'
 import { nameEvidence, type UnnamedEvidence, unnamedEvidenceIn } from './evidence-migration.ts'
 import type { LocalImage } from './imported-images.ts'
 import { type ImportProof, importProofs } from './rules/image-access.ts'
 import { type AccessVerdict, byDigest, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
 const maxRegistries = 1_024
-
-/** A name that counts as an import. */
-export interface ImportEvidence {
-  readonly proof: ImportProof
-  /** `import`, or the `registry/repository` of the public image that root has renamed. Version 0.7.0 and earlier recorded none. */
-  readonly basis: string | undefined
-}
 
 /** The persistent facts behind grants. */
 export class Evidence {

@@ -95,7 +95,7 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
 
   async function learnEvidence(
     image: HeldImage,
-    { imageAccess: { images, settings: rules }, catalog }: PeerNetwork,
+    { imageAccess: { images, settings: rules } }: PeerNetwork,
   ): Promise<void> {
     const access = rules()
     const mode = access.mode
@@ -103,7 +103,7 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
     const key = nameOf(image)
     const isSettled = known.isOpen || (known.reason === 'private' && learnedMs.has(key))
     // A grant is final in this mode, and a new one arrives with the catalog.
-    if (mode === 'credentials' && isSettled && catalog.carriesGrants()) return
+    if (mode === 'credentials' && isSettled) return
     if (imageAccess(access, image).isOpen || (mode === 'list' && !hasOutageException(access))) return
     const forMs = known.reason === 'unverified' ? validMs.unverified : validMs.settled
     if (clock.monotonicMs() - (learnedMs.get(key) ?? Number.NEGATIVE_INFINITY) < forMs) return

@@ -96,7 +96,7 @@ function obstructedProblems(unverified: Unverified, upstreams: readonly Upstream
 
 /**
  * Compares each live member with the most common setting, so that all nodes name the same outliers. In a tie, the nodes without a
- * setting are the outliers. Members of version 0.1 announce no setting and are skipped.
+ * setting are the outliers. A member whose record has no space for the setting is skipped.
  */
 function settingMismatch(members: readonly Member[]): Misconfiguration[] {
   const known = members.filter(({ state, record }) => isReachable(state) && record.privateHash !== undefined)

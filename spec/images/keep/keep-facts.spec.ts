@@ -6,7 +6,7 @@ import type { CatalogMark, CatalogService } from '../../../lib/base/core/cluster
 import type { Digest } from '../../../lib/base/core/digest.ts'
 import { unknownHosts } from '../../../lib/base/core/hosts-snapshot.ts'
 import type { BlobName } from '../../../lib/base/core/lookup.ts'
-import { type Member, memberFeatures } from '../../../lib/base/core/peer.ts'
+import type { Member } from '../../../lib/base/core/peer.ts'
 import {
   buildDescriber,
   imageTests,
@@ -205,19 +205,13 @@ describe('the view of the cluster', () => {
     const plain = fakeMember(name, options)
     return {
       ...plain,
-      record: { ...plain.record, role: 'server', features: memberFeatures.keptCopies, ...record },
+      record: { ...plain.record, role: 'server', ...record },
     }
   }
   const server = member('server', {})
   const elsewhere = member('elsewhere', { role: 'agent' })
-  const self = member('self', { role: 'agent', features: 0 }, { self: true })
-  const members = [
-    self,
-    server,
-    elsewhere,
-    member('dead', {}, { state: 'dead' }),
-    member('old', { features: 0 }),
-  ]
+  const self = member('self', { role: 'agent' }, { self: true })
+  const members = [self, server, elsewhere, member('dead', {}, { state: 'dead' })]
   const rules = (value: number) => ({ ...rulesMark(registry), value })
   const network = networkWith({
     membership: {
@@ -240,7 +234,7 @@ describe('the view of the cluster', () => {
   })
   const cluster = keepCluster(network, (name) => name === registry)
 
-  it('places copies only on live nodes that support them and mirror the registry', () => {
+  it('places copies only on live nodes that mirror the registry', () => {
     assert.deepEqual(cluster.nodes(registry), [self.record, server.record])
     assert.deepEqual(cluster.nodes('other.test'), [])
   })

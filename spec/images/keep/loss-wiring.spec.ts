@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import type { CatalogMark } from '../../../lib/base/core/cluster.ts'
-import { memberFeatures } from '../../../lib/base/core/peer.ts'
 import { createKeptImages, type KeptImagesOptions } from '../../../lib/images/keep/keep.ts'
 import { buildMark, reportingMark } from '../../../lib/images/keep/plan/cluster.ts'
 import { restartMs } from '../../../lib/images/keep/plan/memory.ts'
@@ -23,17 +22,17 @@ it('a node reports LAST_COPY_LOST after the keepers of an image have vanished', 
   const { dataDir, store } = await layoutConfig(t, [])
   const settings = { config: { ...configWith({ dataDir, keepUsed: { enabled: true } }), store } }
   const [self, peer] = [fakeMember('self', { self: true }), fakeMember('keeper')]
-  const members = [self, { ...peer, record: { ...peer.record, features: memberFeatures.keptCopies } }]
+  const members = [self, peer]
   const marks: (readonly [CatalogMark, typeof self])[] = [[reportingMark(image.registry), self]]
   const [onChanged, onChange] = [t.mock.fn(), t.mock.fn()]
   const network = {
     hasInventory: () => true,
+    tags: { suspensions: { followRecords() {} } },
     store: { status: () => ({ state: 'connected' }) },
     membership: { ...fakeMembership(members), onChange },
     catalog: {
       ...fakeCatalog({ registries: [image.registry] }),
       onChanged,
-      carriesGrants: () => true,
       findNames: () => [image],
       markValues: () => (text: string) =>
         marks.flatMap(([mark, { record }]) =>

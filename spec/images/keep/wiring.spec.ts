@@ -22,7 +22,7 @@ async function beginsCopy(t: TestContext, keys: object, zone: string): Promise<b
   const network = {
     hasInventory: () => true,
     store: { status: () => ({ state: 'connected' }) },
-    catalog: { carriesGrants: () => true, registries: () => [image.registry] },
+    catalog: { registries: () => [image.registry] },
     membership: fakeMembership([fakeMember('self', { self: true, zone: 'own' }), sender]),
     manifests: { read },
   }

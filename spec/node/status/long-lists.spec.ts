@@ -13,7 +13,7 @@ const imageOf = (tag: string, use: Partial<ImageView>) =>
   ({ reference: tag, registry, repository: 'app', tag, digest: digestOf(tag), ...use }) as ImageView
 
 /** Lists one page of private images, whose holders take `queryMs` to respond. */
-function listing(items: readonly ImageView[], total: number, queryMs = 0, carriesGrants = false) {
+function listing(items: readonly ImageView[], total: number, queryMs = 0) {
   const queried: string[] = []
   const clock = { nowMs: 0, monotonicMs: () => clock.nowMs }
   const images = {
@@ -31,7 +31,7 @@ function listing(items: readonly ImageView[], total: number, queryMs = 0, carrie
   const { access } = config
   const network = {
     imageAccess: { images, settings: () => access, unverified: () => [] },
-    catalog: { findTag: () => ({ state: 'agreed' }), carriesGrants: () => carriesGrants },
+    catalog: { findTag: () => ({ state: 'agreed' }) },
     tags: {},
   }
   const { listImages } = withOutageOutlook(
@@ -77,12 +77,10 @@ it('a listing examines the remaining images before it renews expired evidence', 
   assert.deepEqual(queried, ['a', 'b'])
 })
 
-it('holders are queried again about a private image only if the catalog would not carry its grant', async () => {
-  for (const carriesGrants of [true, false]) {
-    const { queried, reasons } = listing([imageOf('a', {})], 1, 100_000, carriesGrants)
-    await reasons()
-    assert.deepEqual([await reasons(), queried.length], [['private'], carriesGrants ? 1 : 2])
-  }
+it('holders are not queried again about a private image, because the catalog would carry its grant', async () => {
+  const { queried, reasons } = listing([imageOf('a', {})], 1, 100_000)
+  await reasons()
+  assert.deepEqual([await reasons(), queried.length], [['private'], 1])
 })
 
 it('concurrent viewers share a count of the images, and only that of a long list is cached', async () => {

@@ -1,24 +1,29 @@
 import type { MemberRecord } from '../../../base/core/peer.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import { isOlder, oldestPeerVersion } from '../../../base/core/versions.ts'
-import type { MachineContext } from './context.ts'
 import type { MemberUpdate } from './messages.ts'
 import type { SignedRecord } from './record.ts'
+import type { MembershipSettings } from './settings.ts'
 import { isLive } from './states.ts'
 
 /** No member probes an outdated node, so it counts as stopped after this long. A running one repeats its join every 90 s or sooner. */
 const forgetAfterMs = 300_000
+
+interface Context {
+  readonly settings: MembershipSettings
+  readonly nowMs: number
+}
 
 /**
  * The running nodes whose version is too old to share the cluster. They are identified by their record, so a node is admitted as soon as
  * it signs one with a newer version.
  */
 export class OutdatedNodes {
-  readonly #context: MachineContext
+  readonly #context: Context
   readonly #byShortId = new Map<string, { readonly signed: SignedRecord; heardMs: number }>()
   readonly #peerIds = new Set<PeerId>()
 
-  constructor(context: MachineContext) {
+  constructor(context: Context) {
     this.#context = context
   }
 

@@ -81,16 +81,15 @@ export function addImagesCommand(program: Command, context: CliContext): void {
 }
 
 function imagesText(images: readonly ImageView[]): string {
-  // Nodes up to 0.4.0 do not report it.
   const offline = images.some(({ withoutRegistry }) => withoutRegistry) ? ['offline'] : []
   const kept = images.some((image) => image.kept) ? ['kept', 'last use'] : []
   const rows = images.map((image) => [
     image.reference.replace(image.digest, shortDigest),
     shortDigest(image.digest),
     image.local ? 'yes' : 'no',
-    String(holdersOf(image)),
+    String(image.holdersCount),
     image.whole === null ? '-' : String(copies(image)),
-    listSome(image.holders, holdersOf(image)),
+    listSome(image.holders, image.holdersCount),
     ...(kept.length > 0 ? keptCells(image) : []),
     ...offline.map(() => offlineCell(image)),
   ])
@@ -117,9 +116,5 @@ function offlineCell({ withoutRegistry }: ImageView): string {
 
 /** Counts complete copies, or all holders if completeness is unknown. */
 function copies(image: ImageView): number {
-  return image.whole === null ? holdersOf(image) : (image.wholeCount ?? image.whole.length)
-}
-
-function holdersOf({ holders, holdersCount }: ImageView): number {
-  return holdersCount ?? holders.length
+  return image.whole === null ? image.holdersCount : (image.wholeCount ?? image.whole.length)
 }

@@ -9,7 +9,6 @@ import type { NodeConfig } from '../../../../lib/base/core/config.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { type BlobName, hasCandidates, type LookupQuery } from '../../../../lib/base/core/lookup.ts'
 import type { BroadcastBus, PeerRpc } from '../../../../lib/base/core/messaging.ts'
-import { memberFeatures } from '../../../../lib/base/core/peer.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
 import { OfferFilter } from '../../../../lib/base/core/reference.ts'
 import type { AccessSettings, SettingsSet, TagRules } from '../../../../lib/base/core/settings.ts'
@@ -36,7 +35,6 @@ import { nodeCount } from './steps.ts'
 
 export const registries = ['registry.test', 'second.test'] as const
 const mirrors = { names: registries, wildcard: false }
-const features = Object.values<number>(memberFeatures).reduce((all, one) => all | one)
 
 /** The real catalog, access service, tag resolution, lookups and image list of each node, connected in memory and on a virtual clock. */
 export async function startNodes(
@@ -90,7 +88,6 @@ export async function startNodes(
           record: {
             ...member.record,
             peerId: other.peerId,
-            features,
             privateHash: hashPrivate(config()),
           },
         }
@@ -185,7 +182,7 @@ export async function startNodes(
     const lists = { ...listViews(() => network as never, clock), images: () => [] }
     const views = withOutageOutlook(lists, { clock, settings, mirror: { network: () => network } } as never)
     for (const service of [catalog, imageAccess, tags.notes, tags.suspensions]) await service.start()
-    for (const other of others) catalog.setOriginState(other, 'live', mirrors.names, features)
+    for (const other of others) catalog.setOriginState(other, 'live', mirrors.names)
     const peer = (other: PeerId) => keepers.get(other)
     const keep =
       config().keepUsed &&
