@@ -28,6 +28,7 @@ it('a node reports LAST_COPY_LOST after the keepers of an image have vanished', 
   const network = {
     hasInventory: () => true,
     tags: { suspensions: { followRecords() {} } },
+    imageAccess: {},
     store: { status: () => ({ state: 'connected' }) },
     membership: { ...fakeMembership(members), onChange },
     catalog: {
