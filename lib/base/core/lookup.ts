@@ -397,8 +397,8 @@ export interface ParentView {
 /** Why a peer is avoided. With the last two, the registry is preferred to it. */
 export type AvoidCause = 'failed' | 'slower-than-peer' | 'slower-than-registry' | 'unresponsive'
 
-/** The source of a response. `redirect` means that the client was sent to a holder. */
-export type RequestSource = 'local' | 'peer' | 'memory' | 'none' | 'redirect'
+/** The source of a response. */
+export type RequestSource = 'local' | 'peer' | 'memory' | 'none'
 
 /** One request to the registry API, for the log, the metrics and `starling status`. */
 export interface RequestReport {

@@ -3,7 +3,7 @@ import type { MemberState } from '../peer.ts'
 import { type RequestReason, requestReasons } from '../request-reason.ts'
 import { choice, type TypedSchema } from './shape.ts'
 
-export const requestSource: TypedSchema<RequestSource> = choice('local', 'peer', 'memory', 'none', 'redirect')
+export const requestSource: TypedSchema<RequestSource> = choice('local', 'peer', 'memory', 'none')
 
 export const requestReason: TypedSchema<RequestReason> = choice(...requestReasons)
 
