@@ -1,30 +1,25 @@
 import { join } from 'node:path'
 import { startImportLab } from '../integration/import-lab.ts'
-import { builtBin } from '../support/built.ts'
 import { runOrFail } from '../support/processes.ts'
-import { projectDir } from '../support/project.ts'
-import { releasedBin, releasedSource } from '../support/released.ts'
 import type { Benchmark } from './benchmark.ts'
+import { builds } from './support/builds.ts'
 import { median, round } from './support/statistics.ts'
 
-/** @param commit a release, or undefined for this version */
-async function measure(commit: string | undefined, rounds: number) {
+async function measure(version: string, bin: string, rounds: number) {
   await using undo = new AsyncDisposableStack()
-  const bin = await (commit === undefined ? builtBin() : releasedBin(commit))
-  const source = commit === undefined ? projectDir : undo.use(await releasedSource(commit)).path
   const { kubectl, archive } = await startImportLab(undo, { bin })
   const seconds = []
   for (let index = 0; index < rounds; index++) {
     const { file } = await archive(`build ${index}`, undefined, { layers: [{ sizeBytes: 500_000 }] })
     const startedMs = performance.now()
-    await runOrFail(join(source, 'bin', 'kubectl-starling'), ['import', file], {
+    await runOrFail(join(bin, '..', 'kubectl-starling'), ['import', file], {
       env: kubectl.env,
       timeoutMs: 120_000,
     })
     seconds.push((performance.now() - startedMs) / 1000)
   }
   const calls = (await kubectl.received()).filter((word) => word === 'exec').length
-  return [commit ?? 'current', round(median(seconds), 1), round(Math.max(...seconds), 1), calls / rounds]
+  return [version, round(median(seconds), 1), round(Math.max(...seconds), 1), calls / rounds]
 }
 
 export const importsBenchmark: Benchmark = {
@@ -32,8 +27,7 @@ export const importsBenchmark: Benchmark = {
   title: 'A small import to three nodes',
   async run(_, { quick, rounds = quick ? 1 : 7 }) {
     const rows = []
-    for (const commit of new Set([undefined, process.env.STARLING_BASELINE]))
-      rows.push(await measure(commit, rounds))
+    for (const [version, bin] of await builds()) rows.push(await measure(version, bin, rounds))
     return {
       columns: ['Version', 'Median (s)', 'Maximum (s)', 'Calls of kubectl exec'],
       rows,

@@ -7,12 +7,15 @@ for (const helm of ['helm', 'helm3'] as const)
   describe(`a pause beside upgrades with Helm ${helm === 'helm' ? 4 : 3}`, { skip }, () => {
     const step = useLab(helm)
 
-    step('pauses 0.11.0, and stays paused in an installation', async ({ plugin, script, assertPaused }) => {
-      await script('pause')
-      await assertPaused()
-      assert.doesNotMatch(await plugin('install'), /CHANGED_OUTSIDE_HELM/)
-      await assertPaused()
-    })
+    step(
+      'pauses the last release, and stays paused in an installation',
+      async ({ plugin, script, assertPaused }) => {
+        await script('pause')
+        await assertPaused()
+        assert.doesNotMatch(await plugin('install'), /CHANGED_OUTSIDE_HELM/)
+        await assertPaused()
+      },
+    )
 
     step('stays paused in an upgrade that changes the node selector', async (lab) => {
       await lab.helmUpgrade("--set-string 'nodeSelector.kubernetes\\.io/arch=amd64'")

@@ -23,7 +23,7 @@ describe('pulls with prefetch, compared with a node without Starling', { skip: s
   before(async () => {
     const { apis, options } = await startPodApis(undo, 3)
     world = undo.use(
-      await startRealContract(undefined, true, {
+      await startRealContract(undefined, {
         ...options,
         smallMib: 200,
         snapshotter: fastestSnapshotter(),

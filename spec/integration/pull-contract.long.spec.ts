@@ -99,7 +99,7 @@ describe('pulls with real containerd, compared with a node without Starling', { 
     await holder.stop()
     upstreams.state.registry = 'failing'
     await writeFile(join(holder.dir, 'data', 'public-images'), JSON.stringify({ version: 1, manifests }))
-    await world.replace(0)
+    await world.restart(0)
     await eventually(async () => (await basisOf(open, 1))?.kind === 'provisional', waiting)
     assert.ok(await world.pull(1, open, false))
 

@@ -57,7 +57,6 @@ const command = new Command('npm run soak --')
       .preset('real'),
   )
   .option('--contract', 'with --access: compare the pulls with those of a node without Starling')
-  .option('--release <commit>', 'with --access: test this released commit')
   .addHelpText(
     'after',
     `\nFaults: ${Object.keys(faults).join(', ')}\nRoles: ${roles.join(', ')}\nUplinks: ${uplinkStates.join(', ')}\n` +
@@ -100,11 +99,11 @@ function runRobustness(): Promise<boolean> {
 }
 
 function runHistories(): Promise<boolean> {
-  const { access, contract, release, minutes = 20, seed = randomInt(1e9) } = command.opts()
+  const { access, contract, minutes = 20, seed = randomInt(1e9) } = command.opts()
   const isSimulated = access === 'simulated'
   if (!isSimulated && skipLab !== false) command.error(`real histories cannot run: ${skipLab}`)
   const run = contract ? soakContract : soakHistories
-  return run({ seed, durationMs: minutes * 60_000, isSimulated, release }, print)
+  return run({ seed, durationMs: minutes * 60_000, isSimulated }, print)
 }
 
 const runSuite = command.opts().access === undefined ? runRobustness : runHistories

@@ -16,7 +16,7 @@ import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
 import { mirrorOnlyHeader } from '../../../lib/base/core/mirror-header.ts'
 import { initTrust } from '../../../lib/cluster/trust/init.ts'
 import { runOrFail } from '../../support/processes.ts'
-import { lastRelease, releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
 import { quietPorts } from '../../support/store-testing.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { tree } from './certs-lab.ts'
@@ -58,11 +58,11 @@ async function setUp(t: TestContext, yaml: string, settings = {}, dir = 'agent/e
         await writeFile(join(certsDir, folder, 'hosts.toml'), text)
       }
     },
-    async configureWith(release: string, changes: object = {}) {
+    async configureWith(changes: object = {}) {
       const [configFile, registries] = [join(temp.path, 'config.yaml'), join(temp.path, 'registries.yaml')]
       await writeFile(registries, yaml)
       await writeFile(configFile, JSON.stringify({ ...document, ...changes, registries }))
-      await runOrFail(process.execPath, [await releasedBin(release), 'configure', '--config', configFile])
+      await runOrFail(process.execPath, [await releasedBin(), 'configure', '--config', configFile])
     },
     order: async (folder: string) => contactedHosts(await read(folder), 'fork'),
     upstream: async (registry: string) =>
@@ -243,13 +243,13 @@ it('takes over and cleans up the files that 0.14.0 wrote for resolveTags: fresh'
   const routes = () => Promise.all(written.map(order))
   const [wanted, endpoints] = [await routes(), await Promise.all(names.map(upstream))]
 
-  await configureWith(lastRelease, { resolveTags: 'fresh' })
+  await configureWith({ resolveTags: 'fresh' })
   assert.ok((await order('docker.io')).includes(`${mirror}/last`))
   assert.deepEqual(await Promise.all(names.map(upstream)), endpoints)
   assert.deepEqual((await configure()).refused, [])
   assert.deepEqual(await routes(), wanted)
 
-  await configureWith(lastRelease, { resolveTags: 'fresh' })
+  await configureWith({ resolveTags: 'fresh' })
   await cleanupHosts({ certsDir })
   assert.deepEqual(await tree(certsDir), original)
 })

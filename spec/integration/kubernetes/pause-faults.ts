@@ -4,7 +4,7 @@ import { describe } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
 import { sleepingImage } from '../../support/kube/images.ts'
 import { writeOciArchive } from '../../support/oci-files.ts'
-import { certsDir, mirrorEntry, nextVersion, skip, useLab, waiting } from './release-lab.ts'
+import { certsDir, lastVersion, mirrorEntry, nextVersion, skip, useLab, waiting } from './release-lab.ts'
 
 /** Pauses the pods without the plugin and the chart. */
 const offPatch = (value: '"true"' | 'null') =>
@@ -57,7 +57,7 @@ export const pauseFaultTests = (helm: 'helm' | 'helm3') =>
       assert.match(await failing('resume'), /POD_FAILED/)
       await plugin('rollback')
       await plugin('rollback')
-      await assertRuns('0.11.0')
+      await assertRuns(lastVersion)
     })
 
     step('treats the patch as a pause in an upgrade', async ({ shell, plugin, assertPaused, assertRuns }) => {
@@ -70,7 +70,7 @@ export const pauseFaultTests = (helm: 'helm' | 'helm3') =>
 
     step('rolls back running pods, and returns to a named version', async ({ plugin, assertRuns }) => {
       await plugin('rollback')
-      await assertRuns('0.11.0')
+      await assertRuns(lastVersion)
       await plugin(`rollback --to ${nextVersion}`)
       await assertRuns(nextVersion)
     })
@@ -81,7 +81,7 @@ export const pauseFaultTests = (helm: 'helm' | 'helm3') =>
       await lab.plugin('rollback')
       await lab.assertPaused()
       await lab.plugin('resume')
-      await lab.assertRuns('0.11.0')
+      await lab.assertRuns(lastVersion)
     })
 
     step(

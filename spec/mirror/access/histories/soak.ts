@@ -1,6 +1,5 @@
 import { builtBin } from '../../../support/built.ts'
 import { installedSettings } from '../../../support/installed.ts'
-import { releasedBin } from '../../../support/released.ts'
 import { startRealContract } from './contract/real-world.ts'
 import { runContractHistory } from './contract/run.ts'
 import { startSimulatedContract } from './contract/simulated-world.ts'
@@ -16,8 +15,6 @@ export interface HistorySoak {
   /** Zero runs one history. */
   readonly durationMs: number
   readonly isSimulated: boolean
-  /** A released commit to test in place of this build. It must have `private: credentials`. */
-  readonly release?: string | undefined
 }
 
 /** The default mode gets three of four seeds. */
@@ -25,16 +22,12 @@ const modeOf = (seed: number): Mode => modes[[0, 0, 0, 1][seed % 4] ?? 0] as Mod
 
 /** Runs histories with consecutive seeds. Resolves to true if none has a finding. */
 export async function soakHistories(
-  { seed: first, durationMs, isSimulated, release }: HistorySoak,
+  { seed: first, durationMs, isSimulated }: HistorySoak,
   print: (line: string) => void,
 ): Promise<boolean> {
   await using real = isSimulated
     ? undefined
-    : await startRealWorld(
-        'credentials',
-        await (release ? releasedBin(release) : builtBin()),
-        release ? {} : installedSettings,
-      )
+    : await startRealWorld('credentials', await builtBin(), installedSettings)
   const endMs = performance.now() + durationMs
   let [seed, failed] = [first, 0]
   print(`The first seed is ${seed}.`)
@@ -57,12 +50,10 @@ export async function soakHistories(
 
 /** Like `soakHistories`, for histories that are compared with a control node. */
 export async function soakContract(
-  { seed: first, durationMs, isSimulated, release }: HistorySoak,
+  { seed: first, durationMs, isSimulated }: HistorySoak,
   print: (line: string) => void,
 ): Promise<boolean> {
-  await using real = isSimulated
-    ? undefined
-    : await startRealContract(await (release ? releasedBin(release) : builtBin()), !release)
+  await using real = isSimulated ? undefined : await startRealContract(await builtBin())
   const endMs = performance.now() + durationMs
   let [seed, failed] = [first, 0]
   print(`The first seed is ${seed}.`)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parse, stringify } from 'yaml'
+import { parse } from 'yaml'
 import { readConfiguredHosts } from '../../../../../lib/adapters/hosts-toml/configured-hosts.ts'
 import { renderHostsToml } from '../../../../../lib/adapters/hosts-toml/hosts-toml.ts'
 import { tagCheckMs } from '../../../../../lib/adapters/upstream/tag-check.ts'
@@ -21,11 +21,8 @@ import { untilInRealTime } from '../settling.ts'
 import type { ContractWorld } from './run.ts'
 import { startUpstreams } from './upstreams.ts'
 
-/**
- * Four instances of containerd with CRI, three of them with Starling, and the real import plugin.
- * @param checksTags false for version 0.7.0 and earlier, which lack `resolveTags: current`
- */
-export async function startRealContract(bin?: string, checksTags = true, labOptions = {}) {
+/** Four instances of containerd with CRI, three of them with Starling, and the real import plugin. */
+export async function startRealContract(bin?: string, labOptions = {}) {
   await using undo = new AsyncDisposableStack()
   const upstreams = undo.use(await startUpstreams(3 * tagCheckMs))
   // Kept copies must not depend on the host's free space.
@@ -37,7 +34,7 @@ export async function startRealContract(bin?: string, checksTags = true, labOpti
   undo.defer(() => control.kill())
   const mirrors = await Promise.all(
     lab.nodes.map(async ({ starling }) => {
-      await setPrivate(starling, installedSettings.private, checksTags ? installedSettings : {})
+      await setPrivate(starling, installedSettings.private, installedSettings)
       return (await readConfiguredHosts(join(starling.dir, 'certs.d'), registry)).hosts[0]
     }),
   )
@@ -127,22 +124,5 @@ export async function startRealContract(bin?: string, checksTags = true, labOpti
     until: untilInRealTime,
   } satisfies ContractWorld
   const cleanup = undo.move()
-  const ownBin = lab.node(0).starling.bin
-  /** Restarts a node with a released program, or with its own again. */
-  async function replace(node: number, released?: string): Promise<void> {
-    const { starling } = lab.node(node)
-    await starling.stop()
-    const settings =
-      released === undefined
-        ? installedSettings
-        : { public: undefined, keepUsed: undefined, resolveTags: true }
-    await writeFile(
-      starling.configFile,
-      stringify({ ...parse(await readFile(starling.configFile, 'utf8')), ...settings }),
-    )
-    starling.bin = released ?? ownBin
-    await starling.start()
-    await lab.cluster.waitWhole()
-  }
-  return Object.assign(world, { lab, layout, replace, [Symbol.asyncDispose]: () => cleanup.disposeAsync() })
+  return Object.assign(world, { lab, layout, [Symbol.asyncDispose]: () => cleanup.disposeAsync() })
 }
