@@ -87,6 +87,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack) {
     }
     return {
       run,
+      status: () => JSON.stringify(pod.status),
       /** Returns whether the pod has started. */
       async start(): Promise<boolean> {
         const errors = []

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { sleepingImage } from '../support/kube/images.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
@@ -131,6 +132,8 @@ describe('private images beside a containerd without Starling', { skip: skipPref
   })
 
   describe("a registry's refusal", () => {
+    /** Starling takes an immediate attempt for the pod's next secret, and then reuses the registry's demand for a login. */
+    const backOff = () => elapse(3_000, "the kubelet's back-off")
     const isSaved = ({ starling }: LabNode, index: number, repository: string) =>
       readFile(join(world.lab.diskOf(index), 'data', 'refused-pulls'), 'utf8').then(
         (text) => starling.running && text.includes(repository),
@@ -144,6 +147,7 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         [await refused.start(), await pulls(control, image.name, secrets.expired)],
         [false, false],
       )
+      await backOff()
       image.set({ failsAt: 'challenge' })
       assert.deepEqual([await refused.start(), await pulls(control, image.name)], [false, false])
       assert.match((await world.explain(second, image.name)).verdict, /refused/)
@@ -198,8 +202,10 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         using pod = world.schedule(world.second, image.name, shop)
         image.set(rules)
         assert.equal(await pod.start(), false)
+        const status = pod.status()
+        await backOff()
         image.set({ failsAt: 'challenge' })
-        assert.equal(await pod.start(), true)
+        assert.ok(await pod.start(), `${status}, and then ${pod.status()}`)
       })
   })
 

@@ -48,10 +48,10 @@ for (const [phase, state, isAwaited, isFinished] of [
       { name: 'app', state: { [state]: {} } },
     ]
     const facts = await factsOf({ status: { phase, containerStatuses } })
-    assert.deepEqual(
-      facts.images,
-      ['app', 'data'].map((name) => ({ name, isAwaited })),
-    )
+    assert.deepEqual(facts.images, [
+      { name: 'app', isAwaited, ...(state === 'running' && { isRunning: true }) },
+      { name: 'data', isAwaited },
+    ])
     assert.equal(facts.isFinished, isFinished)
   })
 

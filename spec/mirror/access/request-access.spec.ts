@@ -213,7 +213,7 @@ it('a name confers the right to its blobs only once containerd has failed at a r
     await Promise.resolve(isServed())
     return isServed()
   }
-  assert.deepEqual([isServed(), await after({}), airGaps.revision], [false, true, 1])
+  assert.deepEqual([isServed(), await after({ nowMs: 0 }), airGaps.revision], [false, true, 1])
   assert.equal(await after({ hasResponded: true }), false)
   assert.equal(await after({ hasResponded: false, isUp: true }), false)
   assert.equal(await after({ isUp: false, hasFailed: undefined }), false)
