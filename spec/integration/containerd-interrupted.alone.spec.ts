@@ -5,6 +5,7 @@ import { after, before, describe, it } from 'node:test'
 import type { TransfersView } from '../../lib/base/core/activity-view.ts'
 import type { Digest } from '../../lib/base/core/digest.ts'
 import type { LogLine } from '../support/cluster/node-process.ts'
+import { unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import {
@@ -31,7 +32,9 @@ describe('a large layer whose holder dies during the transfer', { skip: skipLab 
 
   before(async () => {
     // Node 3 prefers node 1, which is in its zone.
+    // The tests take any request to the registry for a fallback.
     lab = await startLab({
+      settings: unchecked,
       zoneOf: (index) => (index === 1 ? 'far' : 'near'),
     })
     image = await buildImage({ seed: 'large', layers: [{ sizeBytes: layerSizeBytes }] })

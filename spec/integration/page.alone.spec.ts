@@ -13,7 +13,7 @@ import { fakeNodeView } from '../node/ops/fake-node-view.ts'
 import { recordingLog } from '../node/ops/recording-log.ts'
 import { Browser } from '../support/browser.ts'
 import { putImage } from '../support/cluster/put-image.ts'
-import { withCluster } from '../support/cluster.ts'
+import { unchecked, withCluster } from '../support/cluster.ts'
 import { clusterWith, fakeOutage, loadWith } from '../support/fake-outage.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { skipWithout } from '../support/requirements.ts'
@@ -42,7 +42,7 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
   after(() => browser[Symbol.asyncDispose]())
 
   it('follows changes in the cluster, and reports when its node stops responding', async () => {
-    await withCluster({ nodes: 3 }, async (cluster) => {
+    await withCluster({ settings: unchecked, nodes: 3 }, async (cluster) => {
       const [holder, dying, seen] = [cluster.node(0), cluster.node(1), cluster.node(2)]
       const page = await forwardPage(seen.opsSocket, 0)
       try {
