@@ -54,15 +54,12 @@ export function findInOtherRegistries(
   }
 }
 
-/**
- * Whether a peer protects the same content as this node. Versions before 0.2.0 announce no `privateHash`, and may offer private or
- * excluded content by digest.
- */
+/** Whether a peer is known to protect the same content as this node. A member record that would be too large omits `privateHash`. */
 export function enforcesRules(
   peerId: PeerId,
   isGuarded: boolean,
   membership: OtherRegistriesOptions['membership'],
 ): boolean {
   const theirs = membership.get(peerId)?.record.privateHash
-  return theirs !== undefined && (!isGuarded || theirs === membership.self().record.privateHash)
+  return !isGuarded || (theirs !== undefined && theirs === membership.self().record.privateHash)
 }
