@@ -56,7 +56,11 @@ function withoutAnnouncedChanges({ file, shown }: RecordedConfig): object {
   return {
     ...without(shown, ...['private', 'resolveTags'].filter((key) => !(key in file))),
     transfer: without(shown.transfer, 'mode', 'relay'),
-    public: 'private' in file ? shown.public : without(shown.public, 'imports'),
+    public: without(
+      shown.public,
+      ...('private' in file ? [] : ['imports']),
+      ...(Object(Object(file).public).duringOutage === undefined ? ['duringOutage'] : []),
+    ),
   }
 }
 
