@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
-import { writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { parse } from 'yaml'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import { startRealContract } from '../mirror/access/histories/contract/real-world.ts'
 import { runContractHistory } from '../mirror/access/histories/contract/run.ts'
@@ -98,7 +99,8 @@ describe('pulls with real containerd, compared with a node without Starling', { 
     // The upgrade happens in an outage.
     await holder.stop()
     upstreams.state.registry = 'failing'
-    await writeFile(join(holder.dir, 'data', 'public-images'), JSON.stringify({ version: 1, manifests }))
+    const { dataDir } = parse(await readFile(holder.configFile, 'utf8'))
+    await writeFile(join(dataDir, 'public-images'), JSON.stringify({ version: 1, manifests }))
     await world.restart(0)
     await eventually(async () => (await basisOf(open, 1))?.kind === 'provisional', waiting)
     assert.ok(await world.pull(1, open, false))
