@@ -57,7 +57,7 @@ const formats: Readonly<Record<TextFormatName, Schema>> = {
   'starling-host': whole(`${host}|${ipv6}`),
   'starling-reference-pattern': { minLength: 1, maxLength: 256 },
   'starling-private-name': whole(privateName),
-  'starling-private': whole(`auto|credentials|${privateName}`),
+  'starling-private': whole(`credentials|${privateName}`),
   'starling-server-url': { pattern: '^https://' },
   'starling-token': { minLength: 1 },
   'starling-registry-key': whole(String.raw`\*|${scheme}${registry}/*`),

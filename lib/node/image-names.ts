@@ -31,6 +31,7 @@ export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
   })
   const rules = () => settings.current().access ?? config.access
   const imageAccess = createImageAccess({
+    isDeclared: (registry): boolean => tags.declarations.has(registry),
     config,
     rpc,
     membership,

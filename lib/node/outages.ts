@@ -41,7 +41,7 @@ interface Parts {
   readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
   readonly hints: Pick<OutageHints, 'declared'>
-  readonly attempts: Pick<PullAttempts, 'refusalOf'>
+  readonly attempts: Pick<PullAttempts, 'refusalOf' | 'hasTriedAll'>
   readonly hasPage: (registry: string, check: TagCheck) => boolean
 }
 
@@ -62,7 +62,8 @@ export function createOutages(
     complete({
       catalog,
       clock,
-      isEnabled: () => hasRecords(settings()) || servesHosts(),
+      // Under `credentials`, a declaration also overrules the registry's withdrawal of a public image.
+      isEnabled: () => settings().mode !== 'list' || hasRecords(settings()) || servesHosts(),
       whileDeclared: (isNew) => hints.declared(isNew),
       file: declarationsFile(config.dataDir, log),
     }),
@@ -126,6 +127,7 @@ export function createOutages(
     },
     hasNoEndpoint: (registry) => settings().hasNoUpstream?.(registry) === true,
     hasNeverResponded: (registry) => images.unverified.hasNeverResponded(registry),
+    hasTriedAll: (name) => attempts.hasTriedAll(name),
     failsForContainerd: (name) => client.failsForContainerd(tagOf(name)),
     images,
     records,

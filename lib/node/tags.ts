@@ -6,6 +6,7 @@ import { complete } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
 import type { BlobName } from '../base/core/lookup.ts'
 import type { TagRules } from '../base/core/settings.ts'
+import { isInUse } from '../images/keep/keep-facts.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
@@ -27,7 +28,10 @@ import { createOutages, type OutageOptions } from './outages.ts'
 
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'machineTags'> {
   readonly tagRules: (registry: string) => TagRules
-  readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings' | 'grantsOf'>
+  readonly imageAccess: Pick<
+    PeerNetwork['imageAccess'],
+    'images' | 'settings' | 'grantsOf' | 'checks' | 'withdrawals'
+  >
 }
 
 type Options = OutageOptions & Pick<PeerNetworkOptions, 'metrics' | 'rng'>
@@ -36,7 +40,7 @@ type Options = OutageOptions & Pick<PeerNetworkOptions, 'metrics' | 'rng'>
 export function createTags(options: Options, parts: Parts): NodeTags {
   const { config, upstream, registryClient: client, clock, rng, log, metrics } = options
   const { catalog, membership, machineTags, tagRules } = parts
-  const { images, settings: rules } = parts.imageAccess
+  const { images, checks, withdrawals, settings: rules } = parts.imageAccess
   const filter = offerFilter(config)
   const isCurrent = (registry: string) => tagRules(registry).resolve === 'current'
   const facts = buildFacts({ catalog, client, images, rules })
@@ -64,9 +68,13 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   const mayHaveKubelet = config.store.type !== 'containerd' || config.store.namespaces.includes('k8s.io')
 
   async function check(name: TagName, how: TagCheckOptions = {}) {
-    const request = () => upstream.checkTag(name, how)
     const isForPull = how.pull !== undefined || how.followsPull === true
     const pulled = { registry: name.registry, repository: name.repository, reference: name.tag }
+    async function request() {
+      const result = await upstream.checkTag(name, how)
+      await checks.tagChecked(pulled, result)
+      return result
+    }
     const result = await (isForPull ? attempts.check(pulled, request) : request())
     if (result.state === 'refused') images.refusedBy(name.registry)
     return result
@@ -74,11 +82,19 @@ export function createTags(options: Options, parts: Parts): NodeTags {
 
   const pages = new RegistryPages((registry, page) => catalog.hasLocal(registry, page), clock)
   const hasPage = pages.checked.bind(pages)
-  const withdrawn = new WithdrawnTags((name) => builds.held(name), clock)
   const replaced = new ReplacedBuilds({
     listPods: options.listPods,
     isOwn: (...build) => notes.isOwn(...build),
   })
+  const withdrawn = new WithdrawnTags(
+    (name) => builds.held(name),
+    clock,
+    () =>
+      // Registries delete old builds routinely. Without kept copies, the cluster does not know which builds are in use.
+      withdrawals
+        .list()
+        .filter(({ image, state }) => state !== 'deleted' || !rules().keepUsed || isInUse(catalog, image)),
+  )
   const resolver = new TagResolver(
     complete(facts, {
       onDecision(name, decision, publicBy) {
@@ -94,6 +110,9 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       attempts: mayHaveKubelet ? attempts : undefined,
       recheck: (name) => client.recheckTag(name),
       hasPage,
+      isWithdrawn: (name, digest, result): boolean =>
+        images.withdrawalOf({ ...name, digest }) !== undefined ||
+        ('isBlocked' in result && !outages.declarations.has(name.registry)),
       hasOtherMirror: (registry) => rules().hasEmbeddedMirror?.(registry) === true,
       clock,
       metrics,

@@ -62,6 +62,13 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     'Held images are classified in the background': ['mirror/access/held-images'],
     "Only containerd's hosts are contacted": ['integration/registry-hosts'],
   },
+  'withdrawn-images': {
+    "A registry's explicit refusal or block applies on every node, until its next success": [
+      'mirror/access/withdrawals',
+      'integration/withdrawn-images',
+    ],
+    "Only a response in a registry's format counts": ['adapters/upstream/refusals'],
+  },
   'images-that-the-registry-lacks': {
     'They are reported with a fix that works': ['integration/private-credentials'],
   },

@@ -178,7 +178,7 @@ describe('kept copies after an upgrade from 0.9.0', {
       [second, 403],
     ] as const) {
       status = response
-      await pull(node, name)
+      await (response === 404 ? pull(node, name) : assert.rejects(pull(node, name)))
       assert.ok(await hasProblem(node, 'IMAGE_WITHDRAWN'), `after ${response}`)
     }
     await Promise.all(lab.nodes.map((node) => starlingOn(node, 'remove', '--all-builds', name)))

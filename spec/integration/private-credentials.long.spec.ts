@@ -232,16 +232,13 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     await finish()
   })
 
-  it('serves a public image whatever its registry responds later', async () => {
+  it('serves a public image although a firewall blocks its registry, or that has lost it', async () => {
     const name = await push('open/lasting')
     await pull(first, name)
     await Promise.all([second, third].map((node) => shows(node, name, 'public')))
-    await using refusingTokens = await startTokenRegistry(world.lab, {
-      intercept: async (path) => (path === '/token' ? 401 : undefined),
-    })
     using blocking = await startFailingRegistry(world.lab, 403)
     using emptied = await startFailingRegistry(world.lab, 404, /manifests|blobs/)
-    for (const failure of [blocking, refusingTokens, emptied]) {
+    for (const failure of [blocking, emptied]) {
       route(failure)
       await pullWithRetry(second, name)
       assert.equal(await outlook(third, name), 'public')

@@ -91,14 +91,15 @@ describe('a new installation that mirrors "*", on three versions of containerd',
 
   it('serves a public image in the same pull, if the registry fails without requesting credentials', async () => {
     const id = await held('open/outage')
-    for (const status of [403, 404, 429, 503]) {
+    for (const status of [404, 429, 503]) {
       intercept = async () => status
       for (const node of lab.nodes) assert.equal(await pull(node, 'open/outage'), id, `${status}`)
     }
   })
 
-  it("leaves a refused pull to the pod's next secret, and serves the held build only to the retry", async () => {
-    const [old, expired] = [await held('open/refused'), { ...pullSecret, password: 'expired' }]
+  it("leaves a refused pull to the pod's next secret, and serves no build that the registry refuses", async () => {
+    const expired = { ...pullSecret, password: 'expired' }
+    await held('open/refused')
     await held('open/secrets')
     intercept = async (path) => (path.includes('open/refused') ? 401 : undefined)
     for (const node of lab.nodes) assert.match(await pull(node, 'open/refused'), /^Error/)
@@ -108,7 +109,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     assert.match(await pull(second, 'open/secrets', expired), /^Error/)
     assert.equal(await pull(second, 'open/secrets', pullSecret), current)
     await backOff()
-    for (const node of lab.nodes) assert.equal(await pull(node, 'open/refused'), old)
+    for (const node of lab.nodes) assert.match(await pull(node, 'open/refused'), /^Error/)
   })
 
   it('gets the new build if only containerd reaches the registry, even after one 503', async () => {

@@ -99,7 +99,7 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
         })
     })
 
-    it(`a repository that is ${kind} and refuses everyone costs one back-off`, async () => {
+    it(`a repository that is ${kind} and refuses everyone costs one back-off, unless that withdraws its image`, async () => {
       const images: Awaited<ReturnType<typeof moved>>[] = []
       for (const how of refusals) images.push(await moved(kind, { ...how, admits: 'none' }))
       const pullAll = (all: typeof images) =>
@@ -110,7 +110,10 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
       await backOff()
       assert.deepEqual(
         await pullAll(images),
-        images.flatMap(({ old }) => [old, old]),
+        images.flatMap(({ old }, index) => {
+          const isWithdrawn = kind === 'once-public' && [401, 403].includes(refusals[index]?.refusal ?? 0)
+          return Array(2).fill(isWithdrawn ? undefined : old)
+        }),
       )
     })
   }

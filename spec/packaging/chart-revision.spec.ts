@@ -25,8 +25,8 @@ async function revisionWith(mode: string, password: string): Promise<string | un
 
 describe("the revision of the chart's values", { skip: 'missing' in helm && helm.missing }, () => {
   it('is the same in the DaemonSet and config.yaml, and depends on the settings but not on credentials', async () => {
-    const first = await revisionWith('auto', 'first')
-    assert.equal(await revisionWith('auto', 'second'), first)
-    assert.notEqual(await revisionWith('credentials', 'first'), first)
+    const first = await revisionWith('credentials', 'first')
+    assert.equal(await revisionWith('credentials', 'second'), first)
+    assert.notEqual(await revisionWith('a.test', 'first'), first)
   })
 })

@@ -37,6 +37,7 @@ describe("the chart's values schema", () => {
     const variable = '$' + '{LEVEL}'
     const configs = [
       ...[
+        'credentials',
         'auto',
         'Auto',
         'true',

@@ -9,7 +9,7 @@ import { plainHost } from '../support/small-containerd.ts'
 import { createCluster, mirrorsNothing } from './harness/cluster.ts'
 import { becomes, changes, reloadsOn } from './harness/features.ts'
 import { ports, type TestNode, waits } from './harness/node.ts'
-import { credentials } from './harness/registry.ts'
+import { credentials, type PushedImage } from './harness/registry.ts'
 
 const cluster = await createCluster()
 const { registry } = cluster
@@ -218,6 +218,53 @@ for (const path of ['*:1', 'private/*:1'])
     b.containerd.remove(image.name)
     assert.deepEqual([await b.pull(image, credentials), registry.manifestDownloadsOf(image)], ['peers', 2])
   })
+
+describe('a public image', () => {
+  const reasonOn = async (node: TestNode, image: PushedImage) =>
+    (await node.view.listImages({ search: image.name })).items[0]?.withoutRegistry?.reason
+  const isReported = ({ name }: PushedImage) =>
+    a.view
+      .status()
+      .problemDetails?.some(({ code, message }) => code === 'IMAGE_WITHDRAWN' && message.includes(name))
+  const byDigest = (image: PushedImage) => ({
+    ...image,
+    name: image.name.replace(/:1$/, `@${image.root.digest}`),
+  })
+
+  async function seedDenied(status: number): Promise<PushedImage> {
+    const image = await cluster.seed(a)
+    await becomes(() => reasonOn(b, image), 'public')
+    registry.denials.set(image.repository, status)
+    return image
+  }
+
+  it('needs credentials once a pull has met a refusal, until the registry serves it again', async () => {
+    const image = await seedDenied(401)
+    assert.deepEqual([await b.pull(image), await b.pull(byDigest(image))], ['failed', 'failed'])
+    await becomes(() => isReported(image), true)
+    assert.equal(await b.pull(image, credentials), 'peers')
+    registry.denials.clear()
+    await b.pull(byDigest(image))
+    await becomes(() => reasonOn(a, image), 'public')
+  })
+
+  it('is explained as blocked, and then starts only in a declared outage', async () => {
+    const image = await seedDenied(412)
+    assert.equal(JSON.parse((await b.cli('explain', image.name, '--output=json')).output).outcome, 'fails')
+    assert.equal(await b.pull(byDigest(image)), 'failed')
+    await b.run('outage', registry.host)
+    assert.equal(await b.pull(byDigest(image)), 'peers')
+    await b.run('outage', registry.host, '--end')
+    await becomes(() => reasonOn(a, image), 'blocked')
+  })
+
+  it('is not served under a tag that the registry blocks, even without private', async (t) => {
+    t.after(() => cluster.reload({}))
+    const image = await seedDenied(451)
+    await cluster.reload({ private: [], 'public.repositories': [registry.host] })
+    assert.deepEqual([await b.pull(image), await b.pull(byDigest(image))], ['failed', 'peers'])
+  })
+})
 
 it("a stall of one node's registry starts a probe through containerd, and makes its peers check theirs", async (t) => {
   const image = await cluster.seed(a)

@@ -19,6 +19,19 @@ export type Outcome = 'served' | 'refused' | 'missing' | 'outage'
  */
 export type OutageCause = 'down' | 'rate-limit' | 'obstructed'
 
+/** A registry's own statement that it lacks an image, requires credentials for it, or serves it to no client. */
+export type Denial = 'deleted' | 'refused' | 'blocked'
+
+/** The statuses of such statements. Harbor blocks a vulnerable image with 412, and 451 has legal reasons. */
+export const denials: Readonly<Partial<Record<number | string, Denial>>> = {
+  401: 'refused',
+  403: 'refused',
+  404: 'deleted',
+  410: 'deleted',
+  412: 'blocked',
+  451: 'blocked',
+}
+
 export type Classification<T> =
   /** `by` is the response that decides. */
   | { readonly outcome: Exclude<Outcome, 'outage'>; readonly by: T }

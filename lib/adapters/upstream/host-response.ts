@@ -2,7 +2,7 @@ import { hash } from 'node:crypto'
 import type { Digest } from '../../base/core/digest.ts'
 import type { ManifestHead } from '../../base/core/lookup.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
-import { type HostStatus, outcomeOf } from './classify.ts'
+import { type Denial, denials, type HostStatus, outcomeOf } from './classify.ts'
 import { RequestFailure, routeTo } from './connections.ts'
 
 /** The outcome of an anonymous request to one host. */
@@ -20,7 +20,7 @@ export interface HostResponse extends HostStatus {
   readonly downgrade?: string
   /** See `TagCheck`. It counts as a refusal, because it may be a login page. */
   readonly page?: Digest
-  /** The status refuses or lacks the manifest, and comes from a registry or its token service. */
+  /** The status is one of the `denials`, and comes from a registry or its token service. */
   readonly isExplicit?: true
   /** The host has requested credentials on the way to this response. Containerd sends none otherwise. */
   readonly wasChallenged?: true
@@ -40,6 +40,17 @@ export function noResponse(host: UpstreamHost, error: unknown): HostResponse {
 
 export function isRefusal(response: HostResponse): boolean {
   return outcomeOf(response) === 'refused'
+}
+
+/**
+ * The denial of the registry itself, which is the last host. A cache may refuse images in its own outage. While an earlier host fails,
+ * only a block counts, because that host may be the only one that has ever had the image.
+ */
+export function denialOf(responses: readonly HostResponse[]): Denial | undefined {
+  const last = responses.at(-1)
+  if (!last?.isExplicit || last.host.namespace !== undefined) return undefined
+  const denial = denials[last.status]
+  return denial === 'blocked' || !responses.some((one) => outcomeOf(one) === 'outage') ? denial : undefined
 }
 
 /** Names the host of a response, unless it is the registry itself. */

@@ -4,6 +4,7 @@ import { parseManifest } from '../../base/core/manifest.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from '../../base/core/media-types.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
+import { denials } from './classify.ts'
 import { type HttpResponse, maxStepTimeoutMs } from './connections.ts'
 import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
 import { isBareNotFound, lacksRegistry } from './root-request.ts'
@@ -70,7 +71,13 @@ export async function requestManifest(
     if (method === 'HEAD' && status === 405) return await download()
     if (isBareNotFound(response) && (await lacksRegistry(session, host)))
       return unlessLogin({ ...errorResponse(host, status, at), isUnrouted: true })
-    const isExplicit = !request.stopsAtLogin && isRegistryRefusal(response.denial ?? response)
+    // A token service that is not found has lost its route.
+    const isTokenOutage = denials[response.denial?.status ?? ''] === 'deleted'
+    const isExplicit =
+      !request.stopsAtLogin && !isTokenOutage && isRegistryRefusal(response.denial ?? response)
+    // Harbor sends its block without a registry's header, so only the body tells it from a gateway's error.
+    const mayBeBlock = denials[status] === 'blocked' && type === 'application/json' && !request.stopsAtLogin
+    if (method === 'HEAD' && mayBeBlock && !isExplicit) return await download()
     if (status >= 400)
       return unlessLogin({ ...errorResponse(host, status, at), ...(isExplicit && { isExplicit }) })
     const page = request.readsPages && { page: hashOf(body ?? Buffer.alloc(0)) }
@@ -92,7 +99,7 @@ export async function requestManifest(
 
 /** Firewalls, gateways and maintenance pages use the same statuses, but have neither a registry's header nor its list of errors. */
 function isRegistryRefusal({ status, headers, body }: HttpResponse): boolean {
-  if (![401, 403, 404, 410].includes(status)) return false
+  if (denials[status] === undefined) return false
   const type = headers['content-type']?.toLowerCase() ?? ''
   const isJson = type.startsWith('application/json')
   // A reverse proxy may add that header to its own pages too.

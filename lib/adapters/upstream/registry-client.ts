@@ -12,12 +12,13 @@ import { within } from '../../base/system/within.ts'
 import { AnonymousSession } from './anonymous-session.ts'
 import { type BlobAccess, blobAccess } from './availability.ts'
 import { type BlobSample, lendBody, measureBody, requestBlob, type SampleLimits } from './blob-request.ts'
-import { classify, type OutageCause, outcomeOf } from './classify.ts'
+import { classify, type Denial, type OutageCause, outcomeOf } from './classify.ts'
 import type { BodyConsumer } from './connections.ts'
 import type { SilenceTiming } from './endpoint-state.ts'
 import {
   type Availability,
   availabilityOf,
+  denialOf,
   type HostResponse,
   hostId,
   isFromRegistry,
@@ -79,6 +80,8 @@ export interface ImageProbe {
   readonly source?: string | undefined
   /** The refusing host, if it is not the registry itself. */
   readonly mirror?: string
+  /** The registry's explicit response about the requested reference. */
+  readonly denial?: Denial
   /** The refusal was a 403. */
   readonly isForbidden?: true
   /** The refusal was a redirect or token realm from HTTPS to this HTTP origin. */
@@ -224,8 +227,10 @@ export class RegistryClient implements Disposable {
     const { outcome, by } = found
     const source = hostId(by.host)
     const names = [...new Set([reference, ...held])]
+    const denial = denialOf(responses)
     if (outcome === 'refused')
       return {
+        ...(denial && { denial }),
         result: outcome,
         withheld: names,
         source,
@@ -245,6 +250,7 @@ export class RegistryClient implements Disposable {
       )
       const served = probes.flatMap((probe) => probe.served ?? [])
       return {
+        ...(denial && { denial }),
         result: outcome,
         served,
         withheld: names.filter((one) => !served.includes(one)),

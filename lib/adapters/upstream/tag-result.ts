@@ -3,7 +3,7 @@
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { classify } from './classify.ts'
-import { type HostResponse, isRefusal, mayServeContainerd, mirrorOf } from './host-response.ts'
+import { denialOf, type HostResponse, isRefusal, mayServeContainerd, mirrorOf } from './host-response.ts'
 import type { Finding } from './silent-endpoints.ts'
 
 /** Containerd would end at this host, or may do so with the node's credentials or its own TLS settings. */
@@ -63,7 +63,8 @@ function stateOf(responses: readonly HostResponse[]): TagCheck {
   const last = responses.at(-1)
   const refusedBy = last?.host.namespace === undefined ? 'registry' : 'endpoint'
   const explicit = last?.isExplicit && page === undefined && ({ refusedBy } as const)
-  return { ...(found.outcome === 'missing' ? { state: 'missing', hasCredentials } : refused), ...explicit }
+  if (found.outcome === 'missing') return { state: 'missing', hasCredentials, ...explicit }
+  return { ...refused, ...explicit, ...(denialOf(responses) === 'blocked' && { isBlocked: true }) }
 }
 
 /** The facts about one host during a check. */

@@ -16,7 +16,7 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import { newest } from '../../mirror/tags/rules/builds.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import { type KeepCluster, type KeepNode, userMark } from './plan/cluster.ts'
+import { buildMark, type KeepCluster, type KeepNode, unkeptMark, userMark } from './plan/cluster.ts'
 import type { LocalBuild, LocalImages } from './plan/local-images.ts'
 import { expiryOf, type KeepPolicy } from './plan/policy.ts'
 import { rulesMark, type ServerRulesOptions } from './server-rules.ts'
@@ -73,6 +73,18 @@ export function keepCluster(
       return 1000 * newest(notes)
     },
   }
+}
+
+/** Whether a container has used a build within the period of `keepUsed`. */
+export function isInUse(catalog: Pick<CatalogService, 'markValues'>, build: BlobName): boolean {
+  return [buildMark(build), unkeptMark(build)].some(({ registry, repository, text }) =>
+    catalog
+      .markValues(
+        registry,
+        repository,
+      )(text)
+      .some(({ value }) => value > 0),
+  )
 }
 
 /** Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use. */

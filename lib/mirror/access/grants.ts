@@ -21,6 +21,7 @@ import {
   keyOf,
   type ManifestName,
   manifestKey,
+  preferredName,
 } from './verdict.ts'
 
 const maxBorrowed = 4_096
@@ -127,6 +128,13 @@ export class Grants {
       .all()
       .filter(({ provenance }) => provenance !== 'renamed' && provenance !== 'staged')
     return [...named, ...this.#imports.originals.values()]
+  }
+
+  /** One name for each manifest that this node has from its registry, if possible a tag. Undefined until the store is listed. */
+  pulledImages(): LocalImage[] | undefined {
+    if (!this.#isListed) return undefined
+    const pulled = this.#names.all().filter(({ provenance }) => provenance === 'pulled')
+    return [...Map.groupBy(pulled, manifestKey).values()].flatMap(preferredName)
   }
 
   /** Records a response of the registry. No refusal ends an endpoint's "public". */

@@ -1,6 +1,6 @@
 import type { CatalogService } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
-import { type Digest, isDigest } from '../../base/core/digest.ts'
+import type { Digest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
@@ -11,7 +11,7 @@ import type { Grants } from './grants.ts'
 import type { OpenImages } from './open-images.ts'
 import { imageAccess } from './rules/image-access.ts'
 import { isProvisional, isServedByEndpoint } from './rules/verdict-basis.ts'
-import { type AccessVerdict, byDigest, type HeldImage, manifestKey } from './verdict.ts'
+import { type AccessVerdict, byDigest, type HeldImage, manifestKey, preferredName } from './verdict.ts'
 
 /** One image is classified per interval. */
 export const stepIntervalMs = 1_000
@@ -111,7 +111,7 @@ export class HeldImages {
     return Math.abs(this.#options.clock.wallMs() - verdict.atMs) < maxRateLimitPauseMs
   }
 
-  /** Lists one name for each manifest that is due, newest first. A tag is preferred, because it yields both verdicts. */
+  /** Lists one name for each manifest that is due, newest first. */
   #plan(): HeldImage[] {
     const { grants } = this.#options
     const held = grants.fromRegistry()
@@ -129,7 +129,7 @@ export class HeldImages {
     const due = open.reverse().filter((image) => this.#isDue(image))
     const attemptedMs = (image: HeldImage) => this.#attemptedMs.peek(manifestKey(image)) ?? -1
     return [...Map.groupBy(due, manifestKey).values()]
-      .flatMap((names) => names.find(({ reference }) => !isDigest(reference)) ?? names.slice(0, 1))
+      .flatMap(preferredName)
       .sort((a, b) => attemptedMs(a) - attemptedMs(b))
   }
 

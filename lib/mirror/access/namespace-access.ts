@@ -1,4 +1,4 @@
-import type { Digest } from '../../base/core/digest.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
 import { type ListPods, type PodSandbox, userIdOf } from '../../base/core/pods.ts'
@@ -43,7 +43,7 @@ export interface StandaloneFacts {
 }
 
 export interface NamespaceAccessOptions {
-  readonly images: Pick<OpenImages, 'accessOf'>
+  readonly images: Pick<OpenImages, 'accessOf' | 'withdrawalOf'>
   readonly records: UseRecords
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
@@ -53,6 +53,8 @@ export interface NamespaceAccessOptions {
   readonly hasNeverResponded: (registry: string) => boolean
   /** Whether containerd fails at every host without any credentials. Undefined if it cannot be probed. Never rejects. */
   readonly failsForContainerd: (name: PulledName) => Promise<boolean | undefined>
+  /** See `PullAttempts.hasTriedAll`. */
+  readonly hasTriedAll: (name: PulledName) => Promise<boolean>
   readonly standalone: StandaloneFacts
   readonly suspensions: Pick<Suspensions, 'has'>
   /** Undefined outside a pod. */
@@ -105,7 +107,8 @@ export class NamespaceAccess {
     if (decision.state === 'served') {
       refusals?.ended(name)
       const audience = decision.namespaces.length > 0 ? 'to its namespaces' : 'on a host without a kubelet'
-      log.warn({ ...decision, ...name }, `a private image is served ${audience}: its registry is down`)
+      const cause = decision.proof === 'refused' ? 'it was public' : 'its registry is down'
+      log.warn({ ...decision, ...name }, `a private image is served ${audience}: ${cause}`)
     } else if ('pod' in decision)
       log.info({ ...decision, ...name }, 'a pod blocks a private image in an outage')
     return decision
@@ -138,11 +141,14 @@ export class NamespaceAccess {
     const early =
       entry === 'second' && isDeclared(name.registry) ? 'declared' : await this.#earlyProof(held, entry)
     // A host that cannot be probed, as with Docker, has no pod from which a wrong guess would have to hide the image.
-    const proof = early ?? (entry === 'second' ? await this.#confirm(held, isPull, true) : undefined)
-    if (proof === undefined) return noPod
+    const outage = early ?? (entry === 'second' ? await this.#confirm(held, isPull, true) : undefined)
+    const isRefused = (digest: Digest) => images.withdrawalOf({ ...name, digest }) === 'refused'
+    if (outage === undefined && !(entry === 'second' && standalone.held(name).some(isRefused))) return noPod
     // A kubelet may have started during the wait for the proof.
     const [digest, hasNoKubelet] = await Promise.all([standalone.choose(name), standalone.check()])
-    return digest && images.accessOf({ digest, ...name }, 'down', { hasNoKubelet, ...factsOf(proof) }).isOpen
+    if (digest === undefined || (outage === undefined && !isRefused(digest))) return noPod
+    const proof = outage ?? 'refused'
+    return images.accessOf({ digest, ...name }, 'down', { hasNoKubelet, ...factsOf(proof) }).isOpen
       ? { state: 'served', digest, proof, namespaces: [] }
       : noPod
   }
@@ -215,8 +221,17 @@ export class NamespaceAccess {
     const others = url && podsWithoutServerError(waiting, name, url)
     if (others?.length === 0) proof = 'reported'
     proof ??= await this.#confirm(image, isPull)
+    // The namespaces that have run a public image needed no credentials for it, so a refusal of theirs ends nothing.
+    const isRefused = images.withdrawalOf(image) === 'refused'
+    if (isRefused && proof === undefined) {
+      // A further secret of the pod may get a newer build of the tag.
+      if (isPull && !isDigest(name.reference) && !(await this.#options.hasTriedAll(name)))
+        return { state: 'untried' }
+      proof = 'refused'
+    }
     const suspended = waiting.find((pod) => suspensions.has({ ...name, userId: userIdOf(pod) }))
-    if (proof && suspended && !isDeclared(name.registry)) return blockedBy('suspended', suspended)
+    if (proof && suspended && !isRefused && !isDeclared(name.registry))
+      return blockedBy('suspended', suspended)
     if (proof && images.accessOf(image, 'down', { podRecords, ...factsOf(proof) }).isOpen)
       return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
     return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }

@@ -1,6 +1,7 @@
 import type { ImageProbe, RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
 import { isDigest } from '../../base/core/digest.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { upTo } from '../../base/system/within.ts'
@@ -9,9 +10,11 @@ import { heldDigests } from './held-digests.ts'
 import type { EvidenceQuery, EvidenceReport } from './messages.ts'
 import { OutageWitnesses } from './outage-witnesses.ts'
 import { type ImageAccess, type ImageFacts, imageAccess, type RegistryState } from './rules/image-access.ts'
+import { closesImage } from './rules/latest-response.ts'
 import { type Audience, SharedEvidence, type SharedEvidenceOptions } from './shared-evidence.ts'
 import { UnverifiedRegistries } from './unverified-registries.ts'
 import { byDigest, denialIn, type HeldImage, keyOf, type ManifestName } from './verdict.ts'
+import type { Withdrawals } from './withdrawals.ts'
 
 const maxEntries = 1_024
 /** Limits the digests of a disputed tag that peers are queried for. */
@@ -28,6 +31,9 @@ const peerEvidenceWaitMs = 2_000
 export interface OpenImagesOptions extends SharedEvidenceOptions {
   readonly client: AccessProbesOptions['client'] & Pick<RegistryClient, 'checkOutage' | 'allHostsOf'>
   readonly catalog: Pick<CatalogService, 'findTag' | 'findHolders' | 'hasLocal' | 'localAncestors' | 'tags'>
+  readonly withdrawals: Pick<Withdrawals, 'stateOf'>
+  /** Whether an operator has declared the registry down. */
+  readonly isDeclared: (registry: string) => boolean
   readonly log: Logger
 }
 
@@ -89,13 +95,21 @@ export class OpenImages {
       hosts: this.#hosts.peek(registry),
       hasNeverResponded: !evidence.wasReached(registry),
       isUpForContainerd: this.unverified.isUpForContainerd(registry),
+      withdrawal: this.withdrawalOf(image),
       ...grants.of(image),
     })
   }
 
+  /** Whether the registry has closed an image that was public. A declared outage means that its responses are not to be trusted. */
+  withdrawalOf(image: BlobName): ImageFacts['withdrawal'] {
+    const { withdrawals, isDeclared } = this.#options
+    const state = this.#mode === 'list' ? 'served' : withdrawals.stateOf(image)
+    return closesImage(state) && !isDeclared(image.registry) ? state : undefined
+  }
+
   /** The registry's recorded response about an image that is not open. */
   responseAbout(image: HeldImage) {
-    return denialIn(this.#options.evidence.verdictOfImage(image))
+    return this.withdrawalOf(image) ? 'refused' : denialIn(this.#options.evidence.verdictOfImage(image))
   }
 
   /** Like `accessOf`, for the least accessible digest that the cluster holds for a name. */

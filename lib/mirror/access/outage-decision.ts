@@ -7,19 +7,21 @@ import type { PodFacts } from '../../base/core/pods.ts'
 import type { PulledName } from './rules/pulling-pods.ts'
 
 /**
- * How Starling knows that a registry is down:
+ * How Starling knows that a registry is down, or that it need not be:
  *
  * - `confirmed`: it fails for this node and its peers.
  * - `reported`: the status of each waiting pod has its server error.
  * - `page`: it sends a page in place of the manifest, to Starling and to containerd.
  * - `declared`: an operator has declared the outage.
  * - `no-endpoint`: containerd has no host for it outside the cluster.
+ * - `refused`: the image was public, and the registry now refuses the pull.
  */
-export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared' | 'no-endpoint'
+export type OutageProof = 'confirmed' | 'reported' | 'page' | 'declared' | 'no-endpoint' | 'refused'
 
 /**
  * - `served`: the pull gets `digest`. On a standalone host, `namespaces` is empty.
  * - `unproven`: it would, if the registry were known to be down.
+ * - `untried`: it will, once the kubelet has tried all of the pod's credentials.
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
  * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
@@ -34,7 +36,7 @@ export type NamespaceDecision =
       readonly namespaces: string[]
     }
   | { readonly state: Blocking; readonly pod: string }
-  | { readonly state: 'unproven' }
+  | { readonly state: 'unproven' | 'untried' }
   | { readonly state: 'no-pod'; readonly lacks?: 'record' | 'build'; readonly isAirGapped?: true }
 
 type Blocking = 'no-record' | 'other-build' | 'not-failing' | 'suspended'

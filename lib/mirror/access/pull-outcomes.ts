@@ -58,9 +58,12 @@ const accountOf = ({ registry, repository }: PulledName, pod: PodFacts): Account
 const imagesOf = ({ images }: PodFacts, name: PulledName) =>
   images.filter((image) => isSameName(image.name, name))
 
-/** Whether a working registry has demanded credentials from Starling. A rate limit, a firewall or a web page has not. */
+/** Whether a working registry has demanded credentials from Starling. A rate limit, a firewall, a web page or a block of the image has not. */
 const demandsLogin = (check: TagCheck) =>
-  (check.state === 'refused' || check.state === 'missing') && check.page === undefined && check.hasLogin
+  (check.state === 'refused' || check.state === 'missing') &&
+  check.page === undefined &&
+  !check.isBlocked &&
+  check.hasLogin
 
 export class PullOutcomes {
   readonly #options: PullOutcomesOptions

@@ -17,6 +17,8 @@ export interface RequestAccessOptions extends ManifestStore {
     OpenImages,
     'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf' | 'accessOfName'
   >
+  /** Called when a pull of an image that may be private begins. */
+  readonly onPull?: (name: ManifestName) => void
   /** Whether a live node has imported the image under this repository, or this node is importing it. */
   readonly isImport: (image: BlobName) => boolean
   /** See `AirGaps.has`. */
@@ -69,15 +71,16 @@ export class RequestAccess {
 
   async #isOpen(
     registry: string,
-    { target, anonymous = false, boot }: LookupQuery,
+    { target, anonymous = false, boot, head, entry }: LookupQuery,
     builds: ManifestName['builds'],
     hasJustRefused: boolean,
   ): Promise<boolean> {
-    const { images, settings, originalsOf } = this.#options
+    const { images, settings, originalsOf, onPull } = this.#options
     const reference = target.kind === 'tag' ? target.tag : target.digest
     const isOpen = async (repository: string) => {
       const name = { registry, repository, reference, ...(builds && { builds }) }
       if (imageAccess(settings(), name).isOpen) return true
+      if (head && entry !== 'second') onPull?.({ registry, repository, reference })
       if (anonymous) return images.isOpenToAnyClient(name)
       const awaitsOutage = hasJustRefused && settings().outageAudience === 'all'
       if (awaitsOutage && !images.accessOfName(name).isOpen) return false

@@ -32,6 +32,8 @@ import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
 import type { Audience } from './shared-evidence.ts'
 import type { UnverifiedRegistry } from './unverified-registries.ts'
 import type { HeldImage } from './verdict.ts'
+import { WithdrawalChecks } from './withdrawal-checks.ts'
+import { Withdrawals, withdrawalsFile } from './withdrawals.ts'
 
 /** A query of the cluster goes to this many holders and this many other members, at most. */
 const maxAsked = 8
@@ -43,7 +45,7 @@ const recheckBounds = { ...answerBounds, timeoutMs: 4_500 } as const
 const listedProbeIntervalMs = 60_000
 
 export interface ImageAccessOptions
-  extends Pick<OpenImagesOptions, 'clock' | 'log' | 'settings'>,
+  extends Pick<OpenImagesOptions, 'clock' | 'log' | 'settings' | 'isDeclared'>,
     Pick<RequestAccessOptions, 'originalsOf' | 'readLocal' | 'parentsOf'> {
   readonly client: OpenImagesOptions['client'] & EndpointsOptions['client'] & AirGapsOptions['client']
   readonly upstream: Pick<UpstreamReach, 'responds'>
@@ -59,6 +61,8 @@ export interface ImageAccessService extends Service {
   readonly images: OpenImages
   readonly requests: RequestAccess
   readonly airGaps: Pick<AirGaps, 'revision'>
+  readonly withdrawals: Pick<Withdrawals, 'list'>
+  readonly checks: Pick<WithdrawalChecks, 'recheckClosed' | 'tagChecked'>
   /** The settings as the rules see them, with the cluster's knowledge of each registry. */
   settings(): AccessSettings
   /** Why any pod may pull an image. Never rejects. */
@@ -95,8 +99,16 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     isLocal: isLocalHost,
     onChange: () => grants.update(),
   })
+  const withdrawals = new Withdrawals({
+    ...options,
+    held: () => grants.pulledImages(),
+    file: withdrawalsFile(options.config.dataDir, options.log),
+  })
+  const rankOf = (image: HeldImage) => precedingHolders(image, options).length
+  const checks = new WithdrawalChecks({ ...options, withdrawals, endpoints, evidence, grants, rankOf })
   const images = new OpenImages({
     ...options,
+    withdrawals,
     endpoints,
     evidence,
     grants,
@@ -122,7 +134,8 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     grants,
   })
   async function classify(): Promise<void> {
-    if (usesEvidence()) await Promise.all([held.step(), images.recheckUnverified()])
+    if (!usesEvidence()) return
+    await Promise.all([held.step(), images.recheckUnverified(), settings().mode !== 'list' && checks.step()])
   }
   // Steps overlap, so that a slow registry delays no other.
   const classifier = new Poll(stepIntervalMs, async () => void classify())
@@ -144,9 +157,12 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
   return {
     images,
     airGaps,
+    withdrawals,
+    checks,
     requests: new RequestAccess({
       ...options,
       images,
+      onPull: (name) => void checks.recheckClosed(name),
       checkPull(manifest) {
         // Each host applies its own rewrites to the original name.
         const [repository = manifest.repository] = options.originalsOf(manifest.registry, manifest.repository)
@@ -168,7 +184,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
       void probeListed()
     },
     async start() {
-      await evidence.load()
+      await Promise.all([evidence.load(), withdrawals.load()])
       options.rpc.handle(rpcProtocols.reached, async function* (_, frame) {
         const query = decodeQuery(frame)
         // A recheck puts these names into a URL.
@@ -186,28 +202,28 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
       // A running probe may take seconds, and its result is not worth a slower shutdown.
       void classifier.stop()
       await saver.stop()
-      await save()
+      await Promise.all([save(), withdrawals.settled()])
     },
   }
 }
 
-/** The leader is the holder with the lowest peer ID. There is no recipient if that is this node. */
-function recipients(
+/** The live holders whose peer ID is lower than this node's. */
+function precedingHolders(
   { registry, digest }: HeldImage,
-  audience: Audience,
-  { membership, catalog, rng }: ImageAccessOptions,
-): readonly PeerId[] {
-  const holders = (limit: number) => catalog.findHolders(registry, digest, limit).peers
-  if (audience === 'holders') return holders(maxHoldersPerPull)
+  { membership, catalog }: ImageAccessOptions,
+): PeerId[] {
   const members = membership.members()
-  if (audience === 'leader') {
-    const own = members.find(({ self }) => self)?.record.peerId ?? ''
-    return holders(members.length)
-      .filter((peerId) => peerId < own)
-      .sort()
-      .slice(0, 1)
-  }
-  const others = members.filter(({ self, state }) => !self && isReachable(state))
+  const own = members.find(({ self }) => self)?.record.peerId ?? ''
+  return catalog.findHolders(registry, digest, members.length).peers.filter((peerId) => peerId < own)
+}
+
+/** The leader is the holder with the lowest peer ID. There is no recipient if that is this node. */
+function recipients(image: HeldImage, audience: Audience, options: ImageAccessOptions): readonly PeerId[] {
+  const { membership, catalog, rng } = options
+  const holders = (limit: number) => catalog.findHolders(image.registry, image.digest, limit).peers
+  if (audience === 'holders') return holders(maxHoldersPerPull)
+  if (audience === 'leader') return precedingHolders(image, options).sort().slice(0, 1)
+  const others = membership.members().filter(({ self, state }) => !self && isReachable(state))
   const sample = shuffled(others, rng).slice(0, maxAsked)
   return [...new Set([...holders(maxAsked), ...sample.map(({ record }) => record.peerId)])]
 }

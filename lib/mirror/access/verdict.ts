@@ -1,5 +1,5 @@
 import type { ManifestName } from '../../adapters/upstream/registry-client.ts'
-import type { Digest } from '../../base/core/digest.ts'
+import { type Digest, isDigest } from '../../base/core/digest.ts'
 
 export type { ManifestName }
 
@@ -46,6 +46,12 @@ export function byDigest(
   digest: Digest,
 ): HeldImage {
   return { registry, repository, reference: digest, digest }
+}
+
+/** Chooses one of a manifest's names for a request. The response about a tag covers its manifest too. */
+export function preferredName<T extends HeldImage>(names: readonly T[]): T[] {
+  const tagged = names.filter(({ reference }) => !isDigest(reference))
+  return (tagged.length > 0 ? tagged : names).slice(0, 1)
 }
 
 /** The newer verdict wins, and a refusal wins a tie. An unverified "public" loses against any verified verdict. */

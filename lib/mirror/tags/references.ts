@@ -123,7 +123,7 @@ export function createReferences(options: ReferencesOptions) {
         const declined = await decline()
         if (declined === undefined) return undefined
         const { digest, obstacle } = declined.miss === 'private' ? await forNamespaces(registry, query) : {}
-        const detail = `${registry} is down, and public.duringOutage admits this pull`
+        const detail = `${registry} is down or has closed a public image, and public.duringOutage admits this pull`
         granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
         const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
         if (current !== undefined) resolver.record(current.name, entry, decision)

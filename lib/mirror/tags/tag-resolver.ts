@@ -42,6 +42,8 @@ export interface TagResolverOptions {
   readonly publicBy: (name: TagName, digest: Digest) => PublicBasis | undefined
   /** Whether `private` does not cover the repository, so that no grant records an anonymous response. */
   readonly isUnrestricted: (name: TagName) => boolean
+  /** See `TagFacts.isWithdrawn`. */
+  readonly isWithdrawn?: (name: TagName, digest: Digest, check: TagCheck) => boolean
   /** Whether another mirror may respond to containerd in place of the registry. */
   readonly hasOtherMirror: (registry: string) => boolean
   /** Observes each decision, with the basis on which the cluster's build is public. */
@@ -174,6 +176,11 @@ export class TagResolver {
         check,
         hasUntriedCredentials: await this.#hasUntriedCredentials(name, entry, check),
       }
+    }
+    if (decideTag(name.registry, facts).basis === 'unchecked') {
+      const [{ digest }, check] = [await choose(), facts.check ?? (await startCheck())]
+      const isPulled = digest !== undefined && this.#publicBy(name, digest) !== 'import'
+      facts = { ...facts, isWithdrawn: isPulled && this.#options.isWithdrawn?.(name, digest, check) === true }
     }
     const decision = { check: facts.check, ...decideTag(name.registry, facts) }
     return decision.basis === 'registry' || 'digest' in decision

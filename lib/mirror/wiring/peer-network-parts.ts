@@ -107,6 +107,8 @@ export interface PeerNetwork extends Service {
   readonly imageAccess: Pick<
     ImageAccessService,
     | 'settings'
+    | 'checks'
+    | 'withdrawals'
     | 'basisOf'
     | 'grantsOf'
     | 'absent'

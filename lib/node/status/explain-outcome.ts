@@ -14,6 +14,7 @@ export interface Authorization {
    * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
    * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
    * `suspended`: it is down, but has last refused that pod's secrets. `standalone-host`: it is down, and this node has no kubelet.
+   * `policy`: it blocks the image.
    */
   readonly response:
     | 'served'
@@ -24,6 +25,7 @@ export interface Authorization {
     | 'standalone-host'
     | 'suspended'
     | 'blocked'
+    | 'policy'
     | 'waiting'
     | 'downgraded'
     | 'not-requested'
@@ -35,6 +37,8 @@ export interface Authorization {
   /** The safest way to a successful pull. */
   readonly fix?: string | undefined
   readonly hasEmbeddedMirror?: boolean | undefined
+  /** The registry refuses an image that was public, which admits the same clients as an outage. */
+  readonly wasPublic?: boolean
 }
 
 export interface PullFacts {
@@ -142,7 +146,7 @@ function planOf(facts: PullFacts): PullPlan {
 /** @param plan the outcome after the registry has authorized the pull */
 function authorizedPlan(
   { reference }: PullFacts,
-  { response, isHeld, fix, mirror }: Authorization,
+  { response, isHeld, fix, mirror, wasPublic }: Authorization,
   plan: PullPlan,
 ): PullPlan {
   const registry = reference?.registry
@@ -153,18 +157,21 @@ function authorizedPlan(
     fix,
   })
   const authorized = plan.outcome === 'cluster' ? 'tag-from-registry' : plan.outcome
+  const cause = `${registry} ${wasPublic ? 'now requires credentials' : 'is down'}`
   switch (response) {
+    case 'policy':
+      return { outcome: 'fails', verdict: `a pull here fails: ${registry} blocks the image`, fix }
     case 'not-requested':
       return result('credentials-required', 'this import is not shared, because public.imports is false')
     case 'namespaces': {
-      const verdict = `${registry} is down, so only the namespaces that have run this private image can pull it`
+      const verdict = `${cause}, so only the namespaces that have run this private image can pull it${wasPublic ? ' without them' : ''}`
       return plan.outcome === 'cluster'
         ? { outcome: 'credentials-required', verdict, ...(fix && { fix }) }
         : plan
     }
     case 'standalone-host':
       return plan.outcome === 'cluster'
-        ? { outcome: 'cluster', verdict: `${registry} is down, so ${plan.verdict} without its authorization` }
+        ? { outcome: 'cluster', verdict: `${cause}, so ${plan.verdict} without its authorization` }
         : plan
     case 'suspended':
       return {
@@ -175,7 +182,7 @@ function authorizedPlan(
     case 'blocked':
       return {
         outcome: 'fails',
-        verdict: `${registry} is down, and another pod blocks this private image here`,
+        verdict: `${cause}, and another pod blocks this private image here`,
         fix,
       }
     case 'waiting':

@@ -60,6 +60,7 @@ const proofs: Readonly<Record<OutageProof, string>> = {
   page: 'the registry sends a web page',
   declared: 'the registry is declared down',
   'no-endpoint': 'containerd has no endpoint for the registry',
+  refused: 'the image was public, and the registry now requires credentials',
 }
 
 const noResponse: ImageProbe = {
@@ -68,7 +69,8 @@ const noResponse: ImageProbe = {
   problem: `no response within ${probeWaitMs / 1000} s`,
 }
 
-function whyNotPublic(reason: ImageReason, problem: string | undefined): string {
+function whyNotPublic(reason: ImageReason, problem: string | undefined, wasPublic: boolean): string {
+  if (wasPublic) return 'it is no longer public'
   if (reason === 'import-not-shared' || reason === 'hosts-unknown') return outlookDetails[reason]
   if (reason !== 'unverified') return 'it is private, or deleted from the registry'
   return problem === undefined ? 'it is not known to be public' : `it is not known to be public (${problem})`
@@ -91,7 +93,8 @@ export async function explainPrivate(
   const name = { registry, repository, reference: digest ?? tag, builds }
   const mode = settings.current().config.access.mode
   // A pull needs no verdict under `credentials`, but the reason for a refusal does.
-  if (mode === 'credentials') await imageAccess.images.refresh(name)
+  if (mode === 'credentials')
+    await Promise.all([imageAccess.images.refresh(name), imageAccess.checks.recheckClosed(name)])
   const { isOpen, reason } = await imageAccess.images.decide(name)
   if (isOpen && reason === 'public-during-outage') {
     const text = `any pod can pull it: ${registry} is down, and public.duringOutage is set`
@@ -104,7 +107,11 @@ export async function explainPrivate(
   }
   const problem = imageAccess.unverified().find((known) => known.registry === registry)?.problem
   const isUnknown = mode !== 'list' && (reason === 'unverified' || reason === 'hosts-unknown')
-  const why = mode === 'list' ? 'it matches the private setting' : whyNotPublic(reason, problem)
+  const wasPublic =
+    held !== null &&
+    isDigest(held) &&
+    imageAccess.images.withdrawalOf({ ...name, digest: held }) === 'refused'
+  const why = mode === 'list' ? 'it matches the private setting' : whyNotPublic(reason, problem, wasPublic)
   const who =
     isUnknown && !isHeld
       ? `no node has it, so ${registry} decides whether the pull needs credentials`
@@ -113,8 +120,12 @@ export async function explainPrivate(
   const hasEmbeddedMirror = access?.hasEmbeddedMirror?.(registry)
   const result = (state: Step['state'], text: string, response: Authorization['response'], fix?: string) => ({
     ...stepOf(isHeld || !isUnknown ? state : 'good', 'private', text),
-    authorization: { response, isHeld, fix, hasEmbeddedMirror },
+    authorization: { response, isHeld, fix, hasEmbeddedMirror, wasPublic },
   })
+  if (reason === 'blocked') {
+    const fix = `deploy another build; if ${registry} is at fault or down, run ${advice.command(`outage ${registry}`)}`
+    return result('bad', `it was public, but ${registry} now blocks it`, 'policy', fix)
+  }
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))
   const inOutage =
     held !== null && isDigest(held) ? tags.namespaces.inOutage({ ...name, digest: held }) : undefined
@@ -134,7 +145,7 @@ export async function explainPrivate(
       : undefined
   const waiting = await deciding
   const isDeclared = tags.declarations.has(registry)
-  const isFailing = isDown || isDeclared || probe?.cause === 'down'
+  const isFailing = isDown || isDeclared || wasPublic || probe?.cause === 'down'
   if (waiting?.state === 'served' && waiting.namespaces.length === 0) {
     const text = `this host has no kubelet, so it gets ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'standalone-host'), outage: probe?.problem }

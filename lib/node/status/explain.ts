@@ -13,6 +13,7 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import type { PullRecord, TrackedRequest } from '../../mirror/activity/pull-record.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import { enforcesRules } from '../../mirror/routing/other-registries.ts'
+import type { TagResolution } from '../../mirror/tags/tag-resolver.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { adjustForConfigPath } from './config-path.ts'
 import { withBasis } from './explain-basis.ts'
@@ -58,11 +59,10 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     held: held.digest,
     builds: await resolution?.builds,
   }
-  const { rule, authorization, outage } = reference ? await ruleStep(reference, pull, sources) : {}
+  const { rule, authorization, outage, current } = reference
+    ? await ruleAndTag(reference, pull, resolution, sources)
+    : {}
   const isOpenTag = reference !== undefined && reference.digest === undefined && rule?.code !== 'private'
-  const isShared = rule?.code !== 'excluded' && rule?.code !== 'not-mirrored'
-  const current =
-    isOpenTag && isShared && resolution ? await explainCurrentTag(reference, resolution) : undefined
   const found =
     reference === undefined || current?.digest === undefined || current.digest === held.digest
       ? held
@@ -129,6 +129,25 @@ async function locate(query: string, reference: Reference | undefined, sources: 
   const found = sources.where(query)
   const digest = found.code === 'disputed' ? build?.digest : undefined
   return digest === undefined ? found : sources.where(formatReference({ ...reference, digest }))
+}
+
+/** The check of a tag can show that its image is no longer public. A pull then meets the rules for private images at the second entry. */
+async function ruleAndTag(
+  reference: Reference,
+  pull: ExplainedPull,
+  resolution: TagResolution | undefined,
+  sources: ExplainSources,
+): Promise<
+  Awaited<ReturnType<typeof ruleStep>> & { current?: Awaited<ReturnType<typeof explainCurrentTag>> }
+> {
+  const first = await ruleStep(reference, pull, sources)
+  if (resolution === undefined || ['private', 'excluded', 'not-mirrored'].includes(first.rule?.code ?? ''))
+    return first
+  const current = await explainCurrentTag(reference, resolution)
+  const images = sources.mirror.network()?.imageAccess.images
+  const isWithdrawn = pull.builds?.some((digest) => images?.withdrawalOf({ ...reference, digest }))
+  const second = isWithdrawn ? await ruleStep(reference, pull, sources) : first
+  return second.rule?.code === 'private' ? second : { ...second, current }
 }
 
 /** Authorization comes first, because the mirror declines a private image whatever the other rules specify. */

@@ -42,6 +42,7 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   'standalone-host': 'it is private, and this host has no kubelet',
   'air-gapped': 'its registry counts as air-gapped',
   private: 'it is private, or deleted from the registry; see public.repositories and public.duringOutage',
+  blocked: 'its registry blocks it',
   get 'import-not-shared'() {
     return `it was imported; to let any pod pull it, ${advice.set({ 'public.imports': true })}`
   },

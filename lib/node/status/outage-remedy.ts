@@ -23,6 +23,8 @@ export function remedyOf(
   switch (reason) {
     case 'import-not-shared':
       return `${advice.set({ 'public.imports': true })}, which makes all imports public`
+    case 'blocked':
+      return 'deploy another build, or lift the block in the registry'
     case 'unverified':
       return problem === undefined
         ? `if this persists, run ${advice.command(`explain ${reference}`)}`

@@ -62,6 +62,28 @@ for (const [title, hosts, isWithdrawn, more] of [
     )
   })
 
+const harborBlock = sends(412, json, '{"errors":[{"code":"PROJECTPOLICYVIOLATION"}]}')
+
+for (const [title, hosts, denial, more] of [
+  ["Harbor's 412", [withTokens(token, harborBlock)], 'blocked'],
+  ["a registry's 451 behind a failing cache", [status(503), status(451)], 'blocked'],
+  ["a registry's 401 behind a cache that lacks the image", [status(404), status(401)], 'refused'],
+  ["a token service's 401", [withTokens(status(401), serves)], 'refused'],
+  ["a registry's 410", [status(410)], 'deleted'],
+  ["a registry's 401 behind a failing cache", [status(503), status(401)], undefined],
+  ["a cache's 412", [status(412)], undefined, { namespace: name.registry }],
+  ["a gateway's 412 in JSON", [sends(412, json, '{"message":"no"}')], undefined],
+  ["a proxy's 451 page", [behindProxy(sends(451, 'text/html'))], undefined],
+  ["a registry's 429", [status(429)], undefined],
+  ["a token service's 503", [withTokens(status(503), serves)], undefined],
+  ["a token service's 404", [withTokens(sends(404, json, '{"message":"no route"}'), serves)], undefined],
+] as const)
+  it(`${title} ${denial ? `shows that an image is ${denial}` : 'is no denial of an image'}`, async (t) => {
+    const { client, check } = await setUp(t, hosts, more)
+    assert.equal((await client.probeImage({ ...name, reference: digest }, { held: [] })).denial, denial)
+    assert.equal('isBlocked' in (await check({})), denial === 'blocked')
+  })
+
 for (const [title, hosts, outcome, expected] of [
   ['plain text', [text], 'page', true],
   ['a 204', [status(204)], 'page', true],

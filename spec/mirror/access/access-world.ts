@@ -13,6 +13,8 @@ import { HeldImages, stepIntervalMs } from '../../../lib/mirror/access/held-imag
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from '../../../lib/mirror/access/messages.ts'
 import { OpenImages } from '../../../lib/mirror/access/open-images.ts'
 import { checkPull } from '../../../lib/mirror/access/pull-checks.ts'
+import { WithdrawalChecks } from '../../../lib/mirror/access/withdrawal-checks.ts'
+import { Withdrawals, withdrawalsFile } from '../../../lib/mirror/access/withdrawals.ts'
 import { type GivenAccess, resolvedAccess } from '../../support/access-settings.ts'
 import {
   type Announcements,
@@ -25,8 +27,8 @@ import {
 import { tempFolder } from '../../support/temp-folder.ts'
 import { ObservedClient, settled } from './observed-client.ts'
 
-/** `reset` closes the connection. `ingress` is a 404 for every path. */
-export type Reply = number | 'reset' | 'ingress' | 'hang'
+/** `reset` closes the connection. `ingress` is a 404 for every path. Only `registry STATUS` has a registry's format. */
+export type Reply = number | `registry ${number}` | 'reset' | 'ingress' | 'hang'
 /** The reply to `repository:reference`, by the index of the host. */
 export type Script = Reply | ((image: string, host: number) => Reply)
 
@@ -60,18 +62,32 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     hostCount: 1 as number | undefined,
     private: 'credentials' as NonNullable<GivenAccess['private']>,
     requests: [] as string[],
+    methods: new Set<string | undefined>(),
+    isDeclared: false,
+    /** Whether any node holds any image. */
+    isHeld: true,
     delay: Promise.resolve(),
-    nodes: [] as { images: OpenImages; held: HeldImages; announced: Announcements }[],
+    nodes: [] as {
+      images: OpenImages
+      held: HeldImages
+      checks: WithdrawalChecks
+      announced: Announcements
+    }[],
   }
-  const server = createServer(async ({ url = '', socket }, response) => {
+  const server = createServer(async ({ url = '', method, socket }, response) => {
     const [, host, repository, reference = ''] = /^\/(\w+)\/v2\/(?:(.+)\/\w+\/(.+))?$/.exec(url) ?? []
     if (host === 'cut') return void socket.destroy()
     const image = `${repository}:${reference}`
     if (repository !== undefined) state.requests.push(image)
+    state.methods.add(method)
     const reply = typeof state.script === 'function' ? state.script(image, Number(host)) : state.script
     await state.delay
     if (reply === 'hang') return
     if (reply === 'reset') return void socket.destroy()
+    if (typeof reply === 'string' && reply !== 'ingress')
+      return void response
+        .writeHead(Number(reply.slice(-3)), { 'docker-distribution-api-version': 'registry/2.0' })
+        .end()
     response.writeHead(reply === 'ingress' ? 404 : repository === undefined ? 200 : reply, {
       'content-type': mediaTypes.ociManifest,
       'content-length': 0,
@@ -96,7 +112,7 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     const clock = { monotonicMs: () => state.ms, wallMs: () => state.ms + skewMs }
     const announced = announcementsOf(dir)
     const live = () => state.nodes.map((node) => node.announced)
-    const catalog = { ...catalogOf(holds), ...fakeAnnouncing(announced, live) }
+    const catalog = { ...catalogOf(holds, () => state.isHeld), ...fakeAnnouncing(announced, live) }
     const hostOf = (_: unknown, index: number) => ({ url: `${origin}/${isCutOff ? 'cut' : index}/v2` })
     const hosts = async () =>
       state.hostCount === undefined ? undefined : Array.from({ length: state.hostCount }, hostOf)
@@ -110,7 +126,15 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     const client = cleanup.use(Object.assign(new ObservedClient(hosts), { probes }))
     const onChange = () => grants.update()
     const endpoints = new Endpoints({ client, evidence, log, isLocal: isLocalHost, onChange })
+    const file = withdrawalsFile(dir, log)
+    const withdrawals = new Withdrawals({ catalog, clock, file, held: () => grants.pulledImages() })
+    await withdrawals.load()
+    cleanup.defer(() => withdrawals.settled())
+    const rankOf = () => live().indexOf(announced)
+    const checks = new WithdrawalChecks({ withdrawals, endpoints, evidence, grants, catalog, clock, rankOf })
     const images: OpenImages = new OpenImages({
+      withdrawals,
+      isDeclared: () => state.isDeclared,
       endpoints,
       catalog,
       evidence,
@@ -143,10 +167,12 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
       })),
       blobs: [],
     })
-    state.nodes.push({ images, held, announced })
+    state.nodes.push({ images, held, checks, announced })
     return {
       images,
       held,
+      checks,
+      withdrawals,
       evidence,
       settings,
       dir,
@@ -172,21 +198,40 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     }
   }
 
+  type Node = Awaited<ReturnType<typeof start>>
+
+  /** The node keeps its place among the holders. */
+  async function restart({ images, evidence, withdrawals, dir }: Node, holds: string[] = []): Promise<Node> {
+    await Promise.all([evidence.save(), withdrawals.settled()])
+    const later = state.nodes
+      .splice(
+        Math.max(
+          0,
+          state.nodes.findIndex((node) => node.images === images),
+        ),
+      )
+      .slice(1)
+    const node = await start({ dir, holds })
+    state.nodes.push(...later)
+    return node
+  }
+
   return {
     state,
     start,
+    restart,
     /** Changes the registry's behaviour after every cached result has expired. */
     later: (next: Script) => Object.assign(state, { script: next, ms: state.ms + 61_000 }),
-    async restartAlone({ evidence, dir }: { evidence: Evidence; dir: string }, holds: string[] = []) {
-      await evidence.save()
+    restartAlone(node: Node, holds?: string[]) {
       state.nodes = []
-      return start({ dir, holds })
+      return restart(node, holds)
     },
     /** Waits for the probes that run in the background. */
     settled: () => settled(probes),
     async run(forMs: number) {
       for (const endMs = state.ms + forMs; state.ms < endMs; state.ms += stepIntervalMs)
-        for (const { held } of state.nodes.toReversed()) await held.step()
+        for (const { held, checks } of state.nodes.toReversed())
+          await Promise.all([held.step(), checks.step()])
     },
     [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
   }
@@ -197,7 +242,7 @@ export function storeImage(image: string) {
   return { namespace: 'k8s.io', name: `a.io/${image}`, target }
 }
 
-function catalogOf(holds: readonly string[]) {
+function catalogOf(holds: readonly string[], isHeld: () => boolean) {
   const tags = holds.map((image) => image.split(':')[1] ?? '')
   return {
     ...fakeCatalog({
@@ -210,7 +255,8 @@ function catalogOf(holds: readonly string[]) {
         'a.io/moved:1': { state: 'agreed', ...side('2') },
       },
     }),
-    hasLocal: (_: string, digest: Digest) => digest !== digestOf('excluded'),
+    hasLocal: (_: string, digest: Digest) => isHeld() && digest !== digestOf('excluded'),
+    builds: () => ['1', '2'].map(digestOf),
     localAncestors: (digest: Digest) => [
       digest,
       ...tags.filter((tag) => layerOf(tag) === digest).map(digestOf),

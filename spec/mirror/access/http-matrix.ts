@@ -68,6 +68,7 @@ const credentials = (exceptions = {}) => ({ public: { ...open, ...exceptions } }
 const byNamespace = { ...installedSettings, ...credentials(installedSettings.public) }
 const declared = credentials({ repositories: [`${registry}/team`] })
 const retry = { namespace: 'shop', isRetry: true } as const
+const withdrawn = (status: number) => ({ statuses: [200, status], isExplicit: true }) as const
 
 /** A situation, and the requests that each client is served. Every other request must be refused. */
 type Rule = readonly [title: string, Situation, Served]
@@ -112,8 +113,24 @@ export const furtherRules: readonly Rule[] = [
   ['that needs credentials, in an outage', { keys: credentials(), statuses: [401, 503] }, closed],
   ['that was never verified', { keys: credentials(), statuses: [503, 503] }, closed],
   [
-    'that was once served anonymously',
+    'that was served anonymously before a gateway refused it',
     { keys: credentials(), statuses: [200, 401], ...retry },
+    { secondEntry: resolutions },
+  ],
+  [
+    'that its registry has refused since',
+    { keys: byNamespace, ...withdrawn(401), ...retry, namespace: 'bank' },
+    closed,
+  ],
+  [
+    'that its registry has refused since, for its namespace',
+    { keys: byNamespace, ...withdrawn(403), ...retry },
+    { ...closed, secondEntry: byTag },
+  ],
+  ['that its registry has blocked since', { keys: byNamespace, ...withdrawn(412), ...retry }, closed],
+  [
+    'that its registry has deleted since',
+    { keys: credentials(), ...withdrawn(404), ...retry },
     { secondEntry: resolutions },
   ],
   [

@@ -46,6 +46,8 @@ export interface Situation {
   readonly keys: object
   /** The registry's response to anonymous requests when the image arrives, and afterwards. */
   readonly statuses: readonly [number, number]
+  /** The second status has a registry's format, and the daily check has received it. */
+  readonly isExplicit?: true
   readonly isImport?: true
   /** The namespace of the pod that is pulling. The image has run in `shop`. */
   readonly namespace?: string
@@ -60,14 +62,21 @@ export interface Mirror extends AsyncDisposable {
   request(method: string, path: string, key: ClientKey): Promise<number>
 }
 
-export async function startHttpNodes({ keys, statuses, isImport, namespace, isRetry }: Situation) {
+export async function startHttpNodes({
+  keys,
+  statuses,
+  isExplicit,
+  isImport,
+  namespace,
+  isRetry,
+}: Situation) {
   await using cleanup = new AsyncDisposableStack()
   let [status] = statuses
   const { digest: target, mediaType, size } = image.root
   const upstream = createServer(({ url = '' }, response) => {
     const headers = { 'content-type': mediaType, 'content-length': size, 'docker-content-digest': target }
     if (status === 200 && url.includes(repository)) response.writeHead(200, headers).end()
-    else response.writeHead(status).end()
+    else response.writeHead(status, isExplicit && { 'docker-distribution-api-version': 'registry/2.0' }).end()
   })
   await once(upstream.listen(0, host), 'listening')
   cleanup.defer(() => upstream.close().closeAllConnections())
@@ -97,6 +106,10 @@ export async function startHttpNodes({ keys, statuses, isImport, namespace, isRe
   status = statuses[1]
   // The nodes cache a response for a minute.
   await nodes.pass(61_000)
+  if (isExplicit) {
+    await nodes.pass(86_400_000)
+    for (let second = 0; second < 10; second++) await nodes.pass(1000)
+  }
   for (const node of nodes.running) node.store.pods = namespace === undefined ? [] : [podIn(namespace)]
   for (const { store, request } of isRetry ? nodes.running : []) {
     await request(registry, { target: { kind: 'tag', repository, tag: '1' }, head: true, entry: 'second' })

@@ -54,6 +54,8 @@ export interface Situation {
   readonly isDeclared?: boolean
   readonly silence?: 'silent' | 'page'
   readonly publicBuild?: Digest
+  readonly withdrawn?: Readonly<Record<Digest, ImageFacts['withdrawal']>>
+  readonly hasTriedAll?: boolean
   /** No holder serves its manifest. */
   readonly unreadable?: Digest
   readonly sandboxes?: readonly PodSandbox[] | undefined
@@ -67,13 +69,17 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     ran = { shop: [digest] },
     reference = held.reference,
   } = situation
+  const withdrawalOf = (build: { digest: Digest }) => situation.withdrawn?.[build.digest]
   return new NamespaceAccess({
+    hasTriedAll: async () => situation.hasTriedAll === true,
     images: {
+      withdrawalOf,
       accessOf: (name, registryState, more) =>
         name.digest === situation.publicBuild
           ? { isOpen: true, reason: 'public' }
           : imageAccess(configOf(mode).access, name, {
               hasNeverResponded: false,
+              withdrawal: withdrawalOf(name),
               registryState,
               ...more,
               ...facts,
@@ -97,7 +103,7 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     standalone: {
       check: async () => situation.kubeletChecks?.shift() === 'none',
       wasFound: () => false,
-      held: () => [digest],
+      held: () => [older, digest],
       choose: async () => digest,
     },
     suspensions: { has: ({ userId }) => situation.suspended?.map(idOf).includes(userId) === true },

@@ -90,6 +90,7 @@ export const image = object(
           'public-during-outage',
           'air-gapped',
           'private',
+          'blocked',
           'import-not-shared',
           'unverified',
           'hosts-unknown',

@@ -26,6 +26,8 @@ export interface ImageFacts {
   readonly importProof?: ImportProof | undefined
   /** A live holder has recorded that the registry served the manifest anonymously. */
   readonly wasServed?: boolean
+  /** The registry has since refused or blocked it, and no outage is declared. */
+  readonly withdrawal?: 'refused' | 'blocked' | undefined
   /** The registry's latest response to an anonymous request. */
   readonly verdict?: { readonly isPublic: boolean; readonly isVerified: boolean } | undefined
   /** Containerd has no host for the registry, or Starling cannot read the hosts. */
@@ -39,7 +41,7 @@ export interface ImageFacts {
   readonly hasNoKubelet?: boolean
   /** Containerd fails at the registry even without credentials. It matters only if the registry has never responded to Starling. */
   readonly failsForContainerd?: boolean
-  /** Containerd's own result or an operator establishes the outage, so Starling's view of the registry does not matter. */
+  /** Containerd's own result or an operator establishes that the registry does not serve the pull, so Starling's view of the registry does not matter. */
   readonly isOutageProven?: boolean
   /** Absent if the registry has responded, or was not queried for this decision. */
   readonly registryState?: RegistryState | undefined
@@ -55,6 +57,7 @@ export type ImageReason =
   | 'namespaces'
   | 'standalone-host'
   | 'private'
+  | 'blocked'
   | 'import-not-shared'
   | 'unverified'
   | 'hosts-unknown'
@@ -82,7 +85,8 @@ export function imageAccess(
   facts: ImageFacts = {},
 ): ImageAccess {
   const access = forAnyPod(settings, name, facts)
-  return access.isOpen || !isOutage(facts) ? access : (forKnownClients(settings, facts) ?? access)
+  if (access.isOpen || access.reason === 'blocked' || !isOutage(facts)) return access
+  return forKnownClients(settings, facts) ?? access
 }
 
 /** The clients that may have a private image while its registry cannot authorize them. */
@@ -117,6 +121,9 @@ function forAnyPod(
   if (isDeclared) return open('public-repository')
   const isImport = facts.importProof === 'confirmed' || facts.importProof === 'built'
   if (isImport && sharesImports) return open('public-import')
+  if (facts.withdrawal === 'blocked') return closed('blocked')
+  if (facts.withdrawal === 'refused')
+    return outageAudience === 'all' ? duringOutage(facts) : closed('private')
   const isAirGap = facts.hosts === 'none' && settings.hasWithheld?.(registry) !== true
   const proven = byGrant(facts, isAirGap, sharesImports)
   if (proven !== undefined) return proven
@@ -130,7 +137,7 @@ export function isListedPrivate(settings: AccessSettings, name: RepositoryName):
   return settings.mode === 'list' && !imageAccess(settings, name).isOpen
 }
 
-/** `private: credentials`, the kubelet's rule (KEP-2535). The registry's present state makes no difference. */
+/** The kubelet's rule (KEP-2535). An outage of the registry makes no difference. */
 function byGrant(facts: ImageFacts, isAirGap: boolean, sharesImports: boolean): ImageAccess | undefined {
   if (facts.wasServed) return open('public')
   if (isAirGap || (sharesImports && isAirGappedImport(facts))) return open('air-gapped')
@@ -141,9 +148,15 @@ function isAirGappedImport({ importProof, verdict, hasNeverResponded = false }: 
   return importProof !== undefined && verdict === undefined && hasNeverResponded
 }
 
-function duringOutage({ hosts, verdict, isUpForContainerd, registryState }: ImageFacts): ImageAccess {
+function duringOutage({
+  hosts,
+  verdict,
+  withdrawal,
+  isUpForContainerd,
+  registryState,
+}: ImageFacts): ImageAccess {
   if (hosts === 'unknown') return closed('hosts-unknown')
   // A verdict shows that Starling could reach the registry since the image appeared.
-  if (verdict === undefined || isUpForContainerd) return closed('unverified')
+  if ((verdict ?? withdrawal) === undefined || isUpForContainerd) return closed('unverified')
   return open('public-during-outage', registryState === 'down')
 }

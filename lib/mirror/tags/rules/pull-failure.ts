@@ -176,6 +176,11 @@ function withRegistry(facts: NameFacts, known: Circumstances): Explanation {
   switch (check.state) {
     case 'refused':
     case 'missing':
+      if (check.isBlocked)
+        return {
+          reason: `${registry} blocks the image`,
+          fix: `deploy another build, or lift the block in the policies of ${registry}`,
+        }
       return ofRejection(check.mirror ?? registry, facts, known)
     case 'served':
       return {

@@ -30,6 +30,8 @@ export interface TagFacts {
   readonly isRetry?: boolean
   /** The registry may have refused only this attempt's credentials, and the kubelet may have others to try. */
   readonly hasUntriedCredentials?: boolean
+  /** The registry blocks the tag, or the check has just shown that the cluster's build is no longer public. */
+  readonly isWithdrawn?: boolean
 }
 
 /**
@@ -74,6 +76,7 @@ export function decideTag(registry: string, facts: TagFacts): TagDecision {
   const { held, entry, check, publicBy } = facts
   if (held.length === 0) return { basis: 'cluster', detail: 'no live node knows the tag' }
   if (facts.isImport) return { basis: 'import', detail: 'an import defines the tag' }
+  if (facts.isWithdrawn) return delegated(`${registry} has withdrawn the image`)
   if (facts.hasUntriedCredentials) return delegated('the kubelet may have further credentials')
   // Even without `private`, a registry that requires credentials decides on a build that was never public.
   const mayReplaceRegistry =
@@ -143,6 +146,7 @@ function predictsFailure(check: FailedTagCheck, { publicBy, isRetry = false }: T
 function problemOf(registry: string, check: FailedTagCheck): string {
   if ('page' in check) return pageProblem(registry)
   if ('problem' in check) return check.problem
+  if (check.isBlocked) return `${registry} blocks the image`
   return `${check.mirror ?? registry} ${check.state === 'refused' ? 'refuses anonymous requests' : 'does not have the tag'}`
 }
 
@@ -155,6 +159,8 @@ export function failureCause(registry: string, check: TagCheck): string {
     case 'refused':
     case 'missing':
       if (check.page) return pageProblem(registry)
+      if (check.isBlocked)
+        return `${registry} blocks the image; check that registry's policies, such as those on vulnerabilities`
       return `not found, or not authorized at ${check.mirror ?? registry}; check the image's name and the pod's imagePullSecrets`
     case 'served':
       return `${registry} serves the image to Starling, but not to containerd; check the pod's imagePullSecrets, and containerd's proxy and CA`

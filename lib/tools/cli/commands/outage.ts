@@ -20,7 +20,7 @@ interface Options extends NodeOptions {
 export function addOutageCommand(program: Command, context: CliContext): void {
   addNodeOptions(program.command('outage'))
     .description(
-      'Declare a registry down on every node, or list the declarations. If a pull then fails at that registry, a Kubernetes namespace gets the private builds that it has run, even with a revoked secret.',
+      'Declare a registry down on every node, or list the declarations. If a pull then fails at that registry, a Kubernetes namespace gets the private builds that it has run, even with a revoked secret, and any pod gets the public images that the registry has withdrawn.',
     )
     .argument('[registry]', 'host and any port')
     .option('--for <duration>', 'duration, up to 7d (default: 1h)', parseDuration)

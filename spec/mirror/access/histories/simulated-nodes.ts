@@ -128,6 +128,7 @@ export async function startNodes(
     const isCurrent = (registry: string) => tagRules(registry).resolve === 'current'
     const catalog = withImportedTags(withLatestTags(announced, isCurrent), importedBuild)
     const imageAccess = createImageAccess({
+      isDeclared: (registry): boolean => tags.declarations.has(registry),
       rpc,
       clock,
       rng,

@@ -59,6 +59,8 @@ table('with private: credentials', credentials, [
   [ownPods, 'closed', 'private'],
   [{ ...refused, wasServed: true }, 'open', 'public'],
   [{ hosts: 'none' }, 'open', 'air-gapped'],
+  [{ wasServed: true, withdrawal: 'refused', hosts: 'none' }, 'closed', 'private'],
+  [{ wasServed: true, withdrawal: 'blocked', hosts: 'none' }, 'closed', 'blocked'],
   [{ hosts: 'unknown' }, 'closed', 'hosts-unknown'],
   [{ importProof: 'confirmed' }, 'closed', 'import-not-shared'],
   [offlineImport, 'closed', 'import-not-shared'],
@@ -66,6 +68,7 @@ table('with private: credentials', credentials, [
 
 table('with public.imports', except(credentials, { imports: true }), [
   [{ importProof: 'confirmed' }, 'open', 'public-import'],
+  [{ importProof: 'confirmed', withdrawal: 'blocked' }, 'open', 'public-import'],
   [{ importProof: 'built' }, 'open', 'public-import'],
   [{ importProof: 'presumed' }, 'closed', 'unverified'],
   [{ hasNeverResponded: true }, 'closed', 'unverified'],
@@ -82,6 +85,12 @@ for (const [mode, settings] of Object.entries({ list, credentials }))
     [{ ...refused, ...down, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
     [{ ...down, importProof: 'confirmed' }, 'closed', mode === 'list' ? 'unverified' : 'import-not-shared'],
   ])
+
+table('a withdrawn one with public.duringOutage', except(credentials, { duringOutage: true }), [
+  [{ ...down, wasServed: true, withdrawal: 'refused' }, 'open', 'public-during-outage'],
+  [{ wasServed: true, withdrawal: 'refused' }, 'closed', 'public-during-outage'],
+  [{ ...down, ...refused, withdrawal: 'blocked' }, 'closed', 'blocked'],
+])
 
 table('with public.duringOutage: namespaces', except(credentials, { duringOutage: 'namespaces' }), [
   [ownPods, 'open', 'namespaces'],

@@ -135,6 +135,8 @@ export async function startUpstreams(slowMs = 0) {
       )
     if (found === 401 && isStarling && !needsToken)
       refused.add(`${repository} ${published.get(`${repository} ${reference}`)?.descriptor.digest}`)
+    // A registry's own 403 would withdraw its public images, whereas a firewall's must not.
+    if (found === 403 && state.registry === 'forbidden') response.setHeader('content-type', 'text/html')
     if (typeof found === 'number') return void response.writeHead(found, { 'content-length': 0 }).end()
     if (isStarling && !reference.includes(':')) {
       if (state.registry === 'slow') await elapse(slowMs, "the registry's latency")

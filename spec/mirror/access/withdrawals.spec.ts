@@ -1,0 +1,261 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { eventually } from '../../support/eventually.ts'
+import { digestOf, layerOf, nameOf, type Reply, startWorld, storeImage } from './access-world.ts'
+
+const hourMs = 3_600_000
+const dayMs = 24 * hourMs
+const image = { ...nameOf('1'), digest: digestOf('1') }
+const refusal = { state: 'refused', hasCredentials: false, refusedBy: 'registry' } as const
+
+/** Two holders of public images, and a node that lacks them. */
+async function startCluster(holds = ['app:1'], exceptions = {}) {
+  const world = await startWorld(200, exceptions)
+  const [first, second] = [await world.start({ holds }), await world.start({ holds })]
+  const other = await world.start({ skewMs: -300_000 })
+  await world.run(20_000)
+  world.state.requests.length = 0
+  const nodes = [first, second, other]
+  return Object.assign(world, {
+    first,
+    second,
+    other,
+    /** The distinct reasons of all nodes, by tag and by digest. */
+    reasons: (tag = '1') => [
+      ...new Set(
+        nodes.flatMap(({ images }) =>
+          [tag, digestOf(tag)].map((reference) => images.accessOfName(nameOf(reference)).reason),
+        ),
+      ),
+    ],
+    /** Lets time pass, and then runs the work that is due. */
+    async after(ms: number, reply = world.state.script) {
+      Object.assign(world.state, { ms: world.state.ms + ms, script: reply })
+      await world.run(6_000)
+      await world.settled()
+    },
+  })
+}
+
+describe('the daily check of a public image', () => {
+  for (const [reply, reason, state] of [
+    ['registry 401', 'private', 'refused'],
+    ['registry 403', 'private', 'refused'],
+    ['registry 412', 'blocked', 'blocked'],
+    ['registry 451', 'blocked', 'blocked'],
+    ['registry 404', 'public', 'deleted'],
+    ['registry 410', 'public', 'deleted'],
+  ] as const)
+    it(`finds it ${state} after the response "${reply}", until the next success`, async () => {
+      await using world = await startCluster()
+      await world.after(dayMs, reply)
+      assert.deepEqual(world.reasons(), [reason])
+      for (const { withdrawals } of [world.first, world.second])
+        assert.deepEqual(withdrawals.list(), [{ image, state }])
+      await world.after(dayMs, 503)
+      assert.deepEqual(world.reasons(), [reason], 'an outage changes nothing')
+      await world.after(hourMs, 200)
+      assert.deepEqual([world.reasons(), world.second.withdrawals.list()], [['public'], []])
+    })
+
+  for (const reply of [401, 403, 412, 451, 'registry 429', 'registry 400', 'ingress', 'reset'] as const)
+    it(`ignores the response "${reply}"`, async () => {
+      await using world = await startCluster()
+      await world.after(dayMs, reply)
+      assert.deepEqual([world.reasons(), world.first.withdrawals.list()], [['public'], []])
+    })
+
+  it('costs one HEAD request a day, however many nodes hold the image or restart', async () => {
+    await using world = await startCluster(['app:1', `app@${digestOf('1')}`])
+    for (let count = 0; count < 8; count++) await world.start({ holds: ['app:1'] })
+    await world.run(20_000)
+    for (let hour = 0; hour < 60; hour++) await world.after(hourMs)
+    await world.restart(world.first, ['app:1'])
+    await world.after(2 * hourMs)
+    assert.deepEqual([world.state.requests, [...world.state.methods]], [['app:1', 'app:1'], ['HEAD']])
+  })
+
+  it('passes to the next holder if the first one sends none', async () => {
+    await using world = await startCluster()
+    world.first.checks.step = async () => {}
+    await world.after(dayMs, 'registry 412')
+    assert.deepEqual(world.reasons(), ['public'])
+    await world.after(hourMs)
+    assert.deepEqual([world.reasons(), world.state.requests], [['blocked'], ['app:1', `app:${image.digest}`]])
+  })
+
+  it('pauses at a rate limit, and is not held up by one image that keeps failing', async () => {
+    await using world = await startCluster(['a:1', 'b:2'])
+    await world.after(dayMs, (name) => (name === 'a:1' ? 429 : 200))
+    await world.after(120_000)
+    assert.deepEqual(world.state.requests, ['a:1'])
+    await world.after(240_000)
+    await world.after(600_000)
+    assert.deepEqual(world.state.requests, ['a:1', 'b:2'])
+  })
+
+  it('skips private, imported and excluded images', async () => {
+    await using world = await startWorld((name) => (name === 'secret:2' ? 'registry 401' : 200))
+    const node = await world.start({ holds: ['secret:2', 'app:excluded'] })
+    node.add('built:1', { imported: true })
+    await world.run(5_000)
+    Object.assign(world.state, { ms: 2 * dayMs, requests: [] })
+    await node.checks.step()
+    await node.checks.tagChecked(nameOf('2'), refusal)
+    assert.deepEqual([world.state.requests, node.withdrawals.list()], [[], []])
+  })
+
+  for (const [ofTag, ofBuild, state] of [
+    [200, 'registry 404', undefined],
+    [200, 'registry 412', 'blocked'],
+    ['registry 412', 200, undefined],
+    ['registry 404', 200, 'deleted'],
+  ] as const)
+    it(`finds a build ${state ?? 'unchanged'} if its moved tag gets "${ofTag}" and it gets "${ofBuild}"`, async () => {
+      await using world = await startWorld(200)
+      const { held, withdrawals } = await world.start({ holds: ['app:2'] })
+      await world.run(1_000)
+      const moved = { ...storeImage('app:1'), target: digestOf('2') }
+      held.storeChanged({ type: 'image-put', image: moved, blobs: [] })
+      held.storeChanged({ type: 'image-deleted', ...storeImage('app:2') })
+      world.later((name): Reply => (name === 'app:1' ? ofTag : ofBuild)).ms += dayMs
+      await world.run(1_000)
+      assert.equal(withdrawals.list()[0]?.state, state)
+    })
+})
+
+describe('a withdrawal', () => {
+  it('that a node without the image has found lasts after that node has left, and through restarts', async () => {
+    await using world = await startCluster()
+    world.later('registry 412')
+    await world.other.checks.tagChecked(nameOf('1'), refusal)
+    assert.deepEqual(world.reasons(), ['blocked'])
+    await world.after(0, 503)
+    const restarted = await world.restartAlone(world.second, ['app:1'])
+    for (const node of [restarted, await world.start()]) assert.equal(await node.isOpen(), false)
+  })
+
+  it('ends with the success of a node whose clock is behind, also for a holder that returns later', async () => {
+    await using world = await startCluster()
+    await world.after(dayMs, 'registry 401')
+    const [absent] = world.state.nodes.splice(1, 1)
+    world.state.script = 200
+    await world.other.checks.recheckClosed(nameOf(digestOf('1')))
+    await world.after(0, 503)
+    world.state.nodes.splice(1, 1, absent ?? assert.fail())
+    await world.after(0)
+    assert.deepEqual([await world.first.isOpen(), await world.second.isOpen()], [true, true])
+  })
+
+  it('is not ended by a success that was requested before it', async () => {
+    await using world = await startCluster()
+    await world.after(dayMs, 'registry 401')
+    const response = Promise.withResolvers<void>()
+    Object.assign(world.state, { script: 200, delay: response.promise, requests: [] })
+    const rechecks = [1, 2].map(() => world.other.checks.recheckClosed(nameOf('1')))
+    await eventually(() => world.state.requests.length > 0)
+    world.first.withdrawals.record(image, 'blocked')
+    response.resolve()
+    await Promise.all(rechecks)
+    assert.deepEqual([world.reasons(), world.state.requests.length], [['blocked'], 1])
+  })
+
+  it('is not relaxed by a 404 or a refusal', async () => {
+    await using world = await startCluster()
+    for (const reply of ['registry 412', 'registry 404', 'registry 401'] as const) {
+      await world.after(dayMs, reply)
+      assert.deepEqual(world.reasons(), ['blocked'])
+    }
+  })
+
+  it('does not apply while an outage is declared', async () => {
+    await using world = await startCluster()
+    await world.after(dayMs, 'registry 412')
+    for (const isDeclared of [true, false]) {
+      world.state.isDeclared = isDeclared
+      assert.deepEqual(world.reasons(), [isDeclared ? 'public' : 'blocked'])
+    }
+  })
+
+  it("covers the platforms of an index, and keeps the image's layers from a client without a certificate", async () => {
+    await using world = await startCluster()
+    const platform = {
+      digest: digestOf('platform'),
+      sizeBytes: 1,
+      sources: ['a.io'],
+      repositories: ['a.io/app'],
+      children: [],
+    }
+    const index = { ...platform, digest: image.digest, children: [platform.digest] }
+    world.first.held.storeChanged({ type: 'image-put', image: storeImage('app:1'), blobs: [index, platform] })
+    const areOpen = async () => [
+      await world.other.isOpen(platform.digest),
+      await world.first.images.isOpenToAnyClient(nameOf(layerOf('1'))),
+    ]
+    assert.deepEqual(await areOpen(), [true, true])
+    await world.after(dayMs, 'registry 451')
+    assert.deepEqual(await areOpen(), [false, false])
+    await world.after(dayMs, 200)
+    assert.deepEqual(await areOpen(), [true, true])
+  })
+
+  for (const [reply, ofSecond] of [
+    ['registry 401', 'private'],
+    ['registry 412', 'public'],
+  ] as const)
+    it(`after "${reply}" leaves the repository's other image ${ofSecond}`, async () => {
+      await using world = await startCluster(['app:1', 'app:2'])
+      world.later(reply)
+      await world.other.checks.tagChecked(nameOf('1'), refusal)
+      await world.settled()
+      assert.deepEqual(world.reasons('2'), [ofSecond])
+    })
+
+  it('keeps a registry from counting as air-gapped', async () => {
+    await using world = await startCluster()
+    await world.after(dayMs, 'registry 401')
+    world.state.hostCount = 0
+    assert.equal(await world.other.isOpen(), false)
+  })
+
+  it('of a deleted tag ends when a pull finds the tag served again', async () => {
+    await using world = await startCluster()
+    await world.after(dayMs, 'registry 404')
+    world.state.script = 200
+    await world.other.checks.tagChecked(nameOf('1'), { state: 'served', digest: image.digest })
+    await eventually(() => world.first.withdrawals.list().length === 0)
+  })
+
+  it('ends with the last copy, but not while a restarted node is learning the holders', async () => {
+    await using world = await startCluster()
+    world.later('registry 412')
+    await world.other.checks.tagChecked(nameOf('1'), refusal)
+    const { withdrawals } = await world.restartAlone(world.other)
+    world.state.isHeld = false
+    await world.after(0)
+    assert.deepEqual([withdrawals.stateOf(image), withdrawals.list()], ['blocked', []])
+    await world.after(300_000)
+    assert.equal(withdrawals.stateOf(image), 'served')
+  })
+
+  it('is read from a file that also has invalid rows', async () => {
+    await using world = await startWorld(503)
+    const row = (digest: string, value: unknown, repository = 'app') => [
+      'a.io',
+      repository,
+      '1',
+      digest,
+      value,
+      true,
+    ]
+    const images = [
+      null,
+      row('x', 7),
+      row(digestOf('2'), 'x'),
+      row(digestOf('3'), 7, '../x'),
+      row(image.digest, 7),
+    ]
+    const { withdrawals } = await world.start({ files: { 'registry-responses': { version: 1, images } } })
+    assert.deepEqual(withdrawals.list(), [{ image, state: 'blocked' }])
+  })
+})
