@@ -139,6 +139,9 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     await runOrFail(process.execPath, [starling.bin, 'import', archive, '--config', starling.configFile])
   }
 
+  const namesIn = async ({ containerd }: LabNode, repository: string) =>
+    (await containerd.ctr('images', 'ls', '-q')).split('\n').filter((name) => name.includes(repository))
+
   it('an unchanged tag costs one HEAD, and a moved one reaches all nodes with one copy', async () => {
     const target = 'open/web:main'
     const old = await held(target)
@@ -254,6 +257,33 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     intercept = undefined
     assert.equal((await explain(2, target)).digest, original.root.digest)
     assert.equal(await likeControl(lab.node(2), target), original.config.digest)
+  })
+
+  it("in a private repository, only Starling's imports are public, even after the private build has gone", async () => {
+    const [importer, other, target] = [lab.node(0), lab.node(2), 'team/hotfix:1']
+    const hotfix = await buildImage({ seed: 'private hotfix', layers: [{ sizeBytes: 1_000 }] })
+    const byDigest = `team/hotfix@${hotfix.root.digest}`
+    await gets(lab.node(1), target, await push(target, 'old'), pullSecret)
+    await lab.import(0, `${registry}/${target}`, hotfix)
+    await waitHolders(other.starling, `${registry}/${byDigest}`, ['node-1'])
+    const isClosed = async () => (await explain(2, byDigest)).outcome !== 'cluster'
+    await eventually(isClosed, waiting)
+    await lab.node(1).containerd.ctr('images', 'rm', ...(await namesIn(lab.node(1), 'team/hotfix')))
+    await lab.node(1).starling.stop()
+    await lab.node(1).starling.start()
+    await lab.cluster.waitWhole()
+    await eventually(isClosed, waiting)
+
+    const next = await push(target, 'new')
+    assert.equal((await explain(2, target)).outcome, 'credentials-required')
+    for (const name of [target, byDigest]) assert.equal(await likeControl(other, name), 'failed')
+    await elapse(10_000, "the kubelet's back-off")
+    assert.equal(await likeControl(other, target), 'failed')
+    assert.equal(await likeControl(other, target, pullSecret), next.config.digest)
+
+    await importWithStarling(importer, target, hotfix)
+    await readyForOutage(other, target, hotfix)
+    await gets(other, target, hotfix)
   })
 
   it('if the registry names a build but does not serve it, only a pod without the policy Always gets the old one', async () => {

@@ -132,14 +132,14 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
     assert.deepEqual(new Set(await Promise.all(pulls)), new Set([current]))
   })
 
-  it('a secret whose quota is used up leaves the pull to the next one, or to the retry', () =>
+  it('a secret whose quota is used up leaves the pull to the next one, and a retry of unknown policy fails', () =>
     onEachNode(async (node) => {
       const rules = { ...bearer, admits: 'anyone', quota: 429 } as const
       const [first, second] = [await moved('once-public', rules), await moved('once-public', rules)]
       assert.equal(await pull(node, first.repository, foreign, valid), first.current)
       assert.equal(await pull(node, second.repository, foreign), undefined)
       await backOff()
-      assert.equal(await pull(node, second.repository, foreign), second.old)
+      assert.equal(await pull(node, second.repository, foreign), undefined)
     }))
 
   it('five secrets cost no more requests of Starling than two', (test) =>

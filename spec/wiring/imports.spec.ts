@@ -14,6 +14,7 @@ import { runInProcess } from '../tools/guards/scene.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes, changes, reloadsOn } from './harness/features.ts'
 import type { TestNode } from './harness/node.ts'
+import { credentials } from './harness/registry.ts'
 
 const cluster = await createCluster()
 const { registry } = cluster
@@ -151,6 +152,43 @@ it('a reload of private announces the grants of earlier imports', async (t) => {
   using _ = cluster.outage()
   await cluster.reload({ private: 'credentials', 'public.imports': true })
   await becomes(() => b.pull(image), 'peers')
+})
+
+/** Replaces the labels of Starling's import with the annotation that `ctr images import` leaves. */
+async function importAsCtr(name: string, image: TestImage): Promise<void> {
+  await a.run('import', await archiveOf('registry.test/scratch:1', image))
+  const { store } = a.containerd
+  const namespace = store.in('k8s.io')
+  const target = namespace.images.get('registry.test/scratch:1')?.target ?? assert.fail()
+  store.putImage(namespace, {
+    name,
+    labels: {},
+    target: { ...target, annotations: { 'io.containerd.image.name': name } },
+  })
+  await becomes(() => b.view.where(`${name}@${image.root.digest}`).holders.length > 0, true)
+}
+
+it("only Starling's import outranks the registry, and is public in a private repository", async (t) => {
+  t.after(() => cluster.reload({}))
+  await cluster.reload({ private: 'credentials', resolveTags: 'current' })
+  const [open, hotfix] = [await registry.push(), await registry.push()]
+  await importAsCtr(open.name, hotfix)
+  await becomes(() => b.view.where(open.name).digest, hotfix.root.digest)
+  assert.equal(await b.containerd.pull(open.name), open.config.digest)
+  await a.run('import', await archiveOf(open.name, hotfix))
+  await becomes(() => b.containerd.pull(open.name), hotfix.config.digest)
+
+  const [closed, patched] = [await registry.push('private/*:1'), await registry.push()]
+  const name = closed.name.replace(/:1$/, ':patched')
+  const isPublic = async () =>
+    (await b.view.listImages({ search: name })).items.some(({ withoutRegistry }) => withoutRegistry?.pullable)
+  await importAsCtr(name, patched)
+  await becomes(isPublic, true)
+  await a.pull(closed, credentials)
+  await becomes(isPublic, false)
+  await assert.rejects(b.containerd.pull(name.replace(':patched', `@${patched.root.digest}`)))
+  await a.run('import', await archiveOf(name, patched))
+  await becomes(isPublic, true)
 })
 
 /** Moves an archive into a directory of node a, and waits until the node has imported it. */

@@ -5,6 +5,7 @@ import { readFile } from 'node:fs/promises'
 import { before, describe, it } from 'node:test'
 import { impossibleDigest } from '../../lib/base/core/tag-check.ts'
 import { eventually } from '../support/eventually.ts'
+import { problemText } from '../support/problems.ts'
 import { plainHost } from '../support/small-containerd.ts'
 import { createCluster, mirrorsNothing } from './harness/cluster.ts'
 import { becomes, changes, reloadsOn } from './harness/features.ts'
@@ -280,6 +281,32 @@ it("a stall of one node's registry starts a probe through containerd, and makes 
   await becomes(async () => [await hints(), isProbed], [before + 1, true])
   stall.resolve()
   assert.equal(await pulled, 'peers')
+})
+
+it('a build that the registry has replaced, but does not serve, goes only to a pod without the policy Always', async (t) => {
+  t.after(() => cluster.reload({}))
+  await cluster.reload({ private: 'credentials', resolveTags: 'current' })
+  const old = await cluster.seed(a)
+  await becomes(
+    async () => (await b.view.listImages({ search: old.name })).items[0]?.withoutRegistry?.pullable,
+    true,
+  )
+  const next = await registry.push(`${old.repository}:1`)
+  using _outage = cluster.outage()
+  using _quota = registry.intercept(({ url = '' }) => {
+    registry.state = url.includes(next.root.digest) ? 'down' : 'up'
+  })
+  const pullWith = async (imagePullPolicy: string) => {
+    const containers = [{ name: 'main', image: old.name, imagePullPolicy }]
+    const pod = { metadata: { namespace: 'shop', name: 'web' }, spec: { nodeName: b.name, containers } }
+    cluster.api.pods.add(pod)
+    return await b.pull(old).finally(() => cluster.api.pods.delete(pod))
+  }
+  assert.deepEqual([await pullWith('Always'), await pullWith('Always')], ['failed', 'failed'])
+  assert.match(problemText(b.view.status(), 'PULL_FAILING'), /imagePullPolicy/)
+  assert.equal(await pullWith('IfNotPresent'), 'peers')
+  await becomes(() => b.problems().includes('OLD_BUILD_SERVED'), true)
+  b.containerd.remove(old.name)
 })
 
 it('a pull that neither the cluster nor the registry can serve is reported', async () => {

@@ -27,6 +27,7 @@ import { type GrantFacts, Grants } from './grants.ts'
 import { HeldImages, stepIntervalMs } from './held-images.ts'
 import { decodeQuery, decodeReport, encodeQuery, encodeReport } from './messages.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
+import { PrivateRepositories, privateRepositoriesFile } from './private-repositories.ts'
 import { checkPull } from './pull-checks.ts'
 import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
 import type { Audience } from './shared-evidence.ts'
@@ -92,7 +93,18 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
   const options = { ...given, settings }
   let timer: NodeJS.Timeout | undefined
   const evidence = new Evidence(options.config.dataDir, options.log)
-  const grants: Grants = new Grants({ ...options, evidence })
+  const repositories: PrivateRepositories = new PrivateRepositories({
+    catalog: options.catalog,
+    evidence,
+    holds: (image) => grants.holds(image),
+    isImport: (image) => grants.of(image).importProof !== undefined,
+    file: privateRepositoriesFile(options.config.dataDir, options.log),
+  })
+  const grants: Grants = new Grants({
+    ...options,
+    evidence,
+    isPrivateRepository: (name) => repositories.has(name),
+  })
   const endpoints = new Endpoints({
     ...options,
     evidence,
@@ -139,7 +151,10 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
   }
   // Steps overlap, so that a slow registry delays no other.
   const classifier = new Poll(stepIntervalMs, async () => void classify())
-  const saver = new Poll(stepIntervalMs, save)
+  const saver = new Poll(stepIntervalMs, async () => {
+    if (settings().mode !== 'list') await repositories.review()
+    await save()
+  })
   const probed = new Set<string>()
 
   async function probeListed(): Promise<void> {
@@ -178,13 +193,16 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     absent: () => images.absent(),
     unverified: () => images.unverified.list(),
     neverResponded: (registry) => probed.has(registry) && !evidence.wasReached(registry),
-    storeChanged: (change) => held.storeChanged(change),
+    storeChanged(change) {
+      repositories.storeChanged(change)
+      held.storeChanged(change)
+    },
     settingsChanged() {
       grants.update()
       void probeListed()
     },
     async start() {
-      await Promise.all([evidence.load(), withdrawals.load()])
+      await Promise.all([evidence.load(), withdrawals.load(), repositories.load()])
       options.rpc.handle(rpcProtocols.reached, async function* (_, frame) {
         const query = decodeQuery(frame)
         // A recheck puts these names into a URL.

@@ -25,6 +25,7 @@ const stateFiles = anyOf(
   'lost-images',
   'members',
   'node-password',
+  'private-repositories',
   'public-images',
   'quarantine',
   'refused-pulls',

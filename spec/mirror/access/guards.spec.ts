@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { CatalogMark } from '../../../lib/base/core/cluster.ts'
+import type { StoreImage } from '../../../lib/base/core/content-store.ts'
 import { stagedTagPrefix } from '../../../lib/base/core/import-record.ts'
+import { localImages } from '../../../lib/mirror/access/imported-images.ts'
 import { Statements } from '../../../lib/mirror/access/statements.ts'
 import { fakeMember } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
@@ -118,17 +120,26 @@ for (const [held, reply, isPrivate] of [
 
 it('peers learn which registries withhold images, and which tags are imports', () => {
   let announced: readonly CatalogMark[] = []
+  const markedPeers = ({ registry, text }: CatalogMark) =>
+    announced.flatMap((one) =>
+      one.registry === registry && one.text === text ? fakeMember('peer').record.peerId : [],
+    )
   const statements = new Statements({
     setMarks(marks) {
       announced = marks
     },
-    markedPeers: ({ registry, text }) =>
-      announced.flatMap((one) =>
-        one.registry === registry && one.text === text ? fakeMember('peer').record.peerId : [],
-      ),
+    markedPeers,
   })
   assert.equal(statements.excludesTag(image), false)
-  statements.announce(['a.io'], [{ ...image, tag: '1' }])
+  assert.equal(statements.isOwnImport(image), false)
+  const namesOf = (marks: Partial<StoreImage>) => [
+    ...localImages({ type: 'image-put', image: { ...storeImage('app:1'), ...marks }, blobs: [] }),
+  ]
+  statements.announce([], namesOf({ importer: 'starling' }))
+  const peer = new Statements({ setMarks() {}, markedPeers })
+  assert.deepEqual([statements.isOwnImport(image), peer.isOwnImport(image)], [true, true])
+  statements.announce(['a.io'], namesOf({ importer: 'k3s' }))
+  assert.deepEqual([statements.isOwnImport(image), peer.isOwnImport(image)], [false, false])
   assert.deepEqual(
     ['a.io', 'b.io'].map((registry) => statements.hasWithheldFromPeer(registry)),
     [true, false],

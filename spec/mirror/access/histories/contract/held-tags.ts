@@ -4,7 +4,6 @@ interface Name extends Tag, Build {
   readonly node: number
   /** The step at which the registry served the build, or an operator imported it. 0 for a preloaded archive. */
   readonly time: number
-  readonly isHotfix: boolean
 }
 
 /** Stands for the nodes with a kept copy, which garbage collection does not touch. */
@@ -26,13 +25,9 @@ export class HeldTags {
   all(): { name: Tag; builds: number[]; served: number }[] {
     return this.#names.map((name) => ({
       name,
-      served: this.hotfix(name) ?? this.newest(name) ?? name.build,
+      served: this.newest(name) ?? name.build,
       builds: this.#names.flatMap((one) => (sameTag(one, name) ? one.build : [])),
     }))
-  }
-
-  hotfix(tag: Tag): number | undefined {
-    return this.#names.find((name) => name.isHotfix && sameTag(name, tag))?.build
   }
 
   /** The one right build in an outage. */
@@ -58,7 +53,7 @@ export class HeldTags {
     const time = from === 'peer' ? Math.max(0, ...times) : from === 'preload' ? 0 : ++this.#time
     if (from === 'registry') this.#served.push({ ...name, build })
     this.delete((one) => one.node === node && sameTag(one, name))
-    this.#names.push({ ...name, node, build, time, isHotfix: from === 'hotfix' })
+    this.#names.push({ ...name, node, build, time })
   }
 
   /** Kept copies have a tag only for the newest build that has run. */

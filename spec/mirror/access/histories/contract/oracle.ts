@@ -1,5 +1,5 @@
-// The contract, without any of Starling's code: a pull that succeeds on the control node gets the same image in the cluster, unless an
-// import defines its tag. A pull that fails there succeeds only for a public or imported image, and gets the newest build.
+// The contract, without any of Starling's code: a pull that succeeds on the control node gets the same image in the cluster, unless
+// Starling's import defines its tag. A pull that fails there succeeds only for a public or imported image, and gets the newest build.
 
 import { HeldTags, keepers, sameTag } from './held-tags.ts'
 import {
@@ -53,6 +53,8 @@ export class Oracle {
   readonly #runs: (Build & Pick<Pull, 'namespace'>)[] = []
   /** `NAMESPACE REPOSITORY` */
   readonly #suspended = new Set<string>()
+  /** A node has pulled a build from there that the registry may refuse, so other tools' imports need not be public. */
+  readonly #privateRepositories = new Set<string>()
   #copies: Copy[] = []
   #endpoints: Endpoints = 'registry'
   #state: RegistryState = 'up'
@@ -98,13 +100,16 @@ export class Oracle {
       if (control !== undefined) return 'failed-pull'
       // Containerd keeps the digest that it has resolved, so only a retry can get another build.
       if (resolved !== undefined && pull.isAbandoned) return undefined
+      // The pods have the policy `Always`, so they never get a build that the registry has replaced.
+      if (resolved !== undefined && resolved !== held && imported === undefined) return undefined
       const isPromised = this.promised().some(
         (one) => one.repository === pull.repository && one.build === held,
       )
-      return isOffline || isOwn || isPromised || isLoaded(held) ? 'unavailable' : undefined
+      const isShared = isLoaded(held) && !this.#privateRepositories.has(pull.repository)
+      return isOffline || isOwn || isPromised || isShared ? 'unavailable' : undefined
     }
     if (cluster === (imported ?? resolved)) return undefined
-    if (control !== undefined || cluster !== held) return 'wrong-image'
+    if (resolved !== undefined || cluster !== held) return 'wrong-image'
     return isOwn || this.isOpen({ repository: pull.repository, build: cluster }) ? undefined : 'leak'
   }
 
@@ -133,6 +138,7 @@ export class Oracle {
     // A pull that stores nothing leaves no trace of the registry's response to containerd.
     if ('tag' in pull && (wasSeenByStarling || this.#tags.on(node, pull) !== build))
       this.#tags.set(node, pull, build, build === resolved ? 'registry' : 'peer')
+    if (control === build && !isPublic({ repository, build })) this.#privateRepositories.add(repository)
     const isServed = control === build && this.#endpoints === 'registry' && this.#state === 'up'
     const wasImported = this.#everImported.some((one) => one.repository === repository)
     this.#copies.push({
@@ -191,6 +197,6 @@ export class Oracle {
   }
 
   #importOf(tag: Tag): Outcome {
-    return this.#imported.findLast((one) => sameTag(one, tag))?.build ?? this.#tags.hotfix(tag)
+    return this.#imported.findLast((one) => sameTag(one, tag))?.build
   }
 }
