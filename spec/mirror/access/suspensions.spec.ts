@@ -230,3 +230,85 @@ it('a suspension lasts for the period, and then as long as the record', async (t
   }
   assert.deepEqual([after(periodMs / 2, false), after(periodMs, true), after(0, false)], [1, 1, 0])
 })
+
+it('a registry that hides a private image behind 404 suspends its namespace too', async (t) => {
+  const { fail, suspended } = await startCluster(t)
+  await fail([pod('shop')], { check: { ...demandsLogin, state: 'missing' } as TagCheck })
+  assert.deepEqual(suspended(), ['shop'])
+})
+
+it('neither a kept copy, another image nor a listing of the store ends a suspension', async (t) => {
+  const { own, fail, suspended } = await startCluster(t)
+  await fail([failed('shop', 401)])
+  await own.pulls.began(name)
+  const { image: put } = stored as Extract<StoreChange, { type: 'image-put' }>
+  for (const change of [
+    { ...stored, image: { ...put, kept: {} } },
+    { ...stored, image: { ...put, name: 'docker.io/shop/web:latest' } },
+    { type: 'snapshot', images: [put], blobs: [] },
+  ])
+    own.pulls.storeChanged(change as StoreChange)
+  assert.deepEqual(suspended(), ['shop'])
+})
+
+/** A pod of `shop` whose first container runs. */
+const withTwo = (first: object, second: object, state: object) =>
+  pod(
+    'shop',
+    {
+      containers: [
+        { name: 'app', image, ...first },
+        { name: 'next', image, ...second },
+      ],
+    },
+    {
+      containerStatuses: [
+        { name: 'app', state: { running: {} } },
+        { name: 'next', state },
+      ],
+    },
+  )
+const mustPull = { imagePullPolicy: 'Always' }
+
+for (const [title, before, after] of [
+  ['another image', [pod('shop')], withTwo({ image: 'other' }, {}, { terminated: {} })],
+  ['the image, while a further container waits for it', [pod('shop')], withTwo({}, {}, { waiting: {} })],
+  [
+    "the image, while a further container starts from another namespace's pull",
+    [withTwo(mustPull, {}, { waiting: {} }), pod('bank')],
+    withTwo(mustPull, {}, { running: {} }),
+  ],
+] satisfies [string, object[], object][])
+  it(`a suspension stays although its pod runs ${title}`, async (t) => {
+    const { state, own, fail, pass, suspended } = await startCluster(t)
+    await fail([failed('shop', 401)])
+    state.pods = before
+    await own.pulls.began(name)
+    await pass(4_000, [after])
+    assert.deepEqual(suspended(), ['shop'])
+  })
+
+it('a start long after a pull ends no suspension', async (t) => {
+  const { own, fail, pass, suspended } = await startCluster(t)
+  await fail([failed('shop', 401)])
+  await own.pulls.began(name)
+  await pass(1_900_000)
+  await pass(4_000, [running('shop')])
+  assert.deepEqual(suspended(), ['shop'])
+})
+
+it("a pod's status may disprove a refusal ten seconds late", async (t) => {
+  const { fail, pass, suspended } = await startCluster(t)
+  await fail([pod('shop')])
+  await pass(10_000)
+  await pass(60_000, [failed('shop', 429)])
+  assert.deepEqual(suspended(), [])
+})
+
+it("the attempt with a pod's next secret counts, even if it overtakes the listing for the first", async (t) => {
+  const { state, own, suspended } = await startCluster(t)
+  state.pods = [pod('shop')]
+  await Promise.all([own.pulls.failed(name, demandsLogin, true), own.pulls.began(name)])
+  own.pulls.storeChanged(stored)
+  assert.deepEqual(suspended(), [])
+})
