@@ -14,7 +14,7 @@ import type { LookupQuery } from '../../base/core/lookup.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
 import { type OfferFilter, parseStoredName } from '../../base/core/reference.ts'
 import { addedBy } from '../../base/core/store-view.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 
 /** The total time for which one pull's requests wait for containerd's API. */
 export const maxPullDelayMs = 3000
@@ -82,7 +82,7 @@ export class LayerRetention {
     const call = this.#call(async (references) => {
       for (const layer of await references.retainWith(blob)) pull.retained.add(layer)
     })
-    await within(maxPullDelayMs - pull.waitedMs, call).catch(() => {})
+    await upTo(maxPullDelayMs - pull.waitedMs, call)
     pull.waitedMs += clock.monotonicMs() - startedMs
   }
 

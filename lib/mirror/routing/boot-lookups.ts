@@ -9,7 +9,7 @@ import {
   type Miss,
   miss,
 } from '../../base/core/lookup.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import type { OutageWitnesses } from '../access/outage-witnesses.ts'
 import { originalNamesIn } from '../tags/original-names.ts'
 import { createReferences, type ReferencesOptions, type Resolved } from '../tags/references.ts'
@@ -54,7 +54,7 @@ export function createBootLookup(options: BootLookupOptions) {
     if (digest === undefined) return false
     const image = { registry, repository, reference: target.tag, digest }
     const own = witnesses.check(image)
-    if ((await within(headStartMs, own).catch(() => undefined)) === 'up') return false
+    if ((await upTo(headStartMs, own)) === 'up') return false
     const all = await witnesses.confirm(image, decisionMs - 2 * headStartMs)
     return all === 'down' || (all === 'unclear' && (await own) === 'unclear')
   }
@@ -66,10 +66,9 @@ export function createBootLookup(options: BootLookupOptions) {
    */
   async function resolveInTime(registry: string, query: LookupQuery): Promise<Resolved | Miss> {
     const resolving = resolve(registry, query)
-    const upTo = (timeoutMs: number) => within(timeoutMs, resolving).catch(() => undefined)
-    let resolved = await upTo(headStartMs)
+    let resolved = await upTo(headStartMs, resolving)
     const outage = resolved === undefined ? isOutage(registry, query) : undefined
-    resolved ??= await upTo(decisionMs - headStartMs)
+    resolved ??= await upTo(decisionMs - headStartMs, resolving)
     if (resolved === undefined && (await outage)) resolved = await resolving
     if (resolved === undefined)
       return miss(registry, 'upstream-decides', `${registry} responds too slowly to this node`)

@@ -268,7 +268,7 @@ export class MachineTags {
     const bytes = await read({ registry, repository, digest, kind: 'manifests' })
     if (bytes === undefined) return undefined
     const document = parseJson(bytes)
-    // Containerd stores a web page under a tag if a registry sends it with the status 200, and older nodes announce that.
+    // Containerd stores a web page under a tag if a registry sends it with the status 200, and a peer may announce that.
     if (!isObject(document) || !(document.manifests ?? document.layers ?? document.config)) return []
     if (!Array.isArray(document.manifests)) {
       this.#blobs.set(digest, blobsOf(document))

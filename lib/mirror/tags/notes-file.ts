@@ -8,7 +8,7 @@ import { StateFile } from '../../base/system/state-file.ts'
 export const maxNotes = 8_192
 
 export interface OwnNote extends TagName, TagNote {
-  /** Only version 0.8.0 reads it: the tag for `served`, and otherwise the image's key in the store. */
+  /** The tag for `served`, and otherwise the image's key in the store. After a rollback, 0.14.0 rejects the file without it. */
   readonly key: string
   /** Announced as a note of the kind `public`. */
   readonly isPublic?: boolean | undefined
@@ -24,7 +24,7 @@ export interface SavedNotes {
   readonly notes: readonly OwnNote[]
 }
 
-/** This node's tag notes on disk. The kind `found` has its own list, because version 0.8.0 would discard the file. */
+/** This node's tag notes on disk. The format has a separate list for the kind `found`. */
 export function notesFile(dataDir: string, log: Logger): StateFile<SavedNotes> {
   const format = {
     what: 'notes on tags',

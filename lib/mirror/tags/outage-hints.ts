@@ -1,4 +1,4 @@
-// A hint only starts a node's own checks. It travels as a mark, so nodes of earlier versions relay it.
+// A hint only starts a node's own checks. It travels as a mark.
 
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { UpstreamReach } from '../../adapters/upstream/upstream-reach.ts'

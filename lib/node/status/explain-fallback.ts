@@ -1,5 +1,5 @@
 import type { Reference } from '../../base/core/reference.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import type { ExplainedHosts } from './explain-hosts.ts'
 import { type Step, stepsOf } from './explain-step.ts'
 import type { StatusSources } from './status-sources.ts'
@@ -8,7 +8,7 @@ const recheckMs = 1_000
 
 /** A recorded failure may be a minute old. A registry that has recovered responds well within the wait. */
 export async function recheckOutage({ registry }: Reference, { upstream }: StatusSources) {
-  await within(recheckMs, upstream.health.recheck(registry)).catch(() => {})
+  await upTo(recheckMs, upstream.health.recheck(registry))
 }
 
 /** Explains whether containerd can fall back to the registry. */

@@ -7,7 +7,7 @@ import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { ImageView, NodeView, Page } from '../../base/core/ops-view.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo } from '../../base/system/within.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import type { HeldImage } from '../../mirror/access/verdict.ts'
 import { isSharedTag } from '../../mirror/tags/references.ts'
@@ -164,8 +164,7 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
       if (network === undefined) return page
       if (!query.offset) forgetRemoved(network)
       // All pages of a long list share one wait, or each listing would connect to most of the cluster.
-      if (!query.offset || !isLongList(page.total))
-        await within(learnMs, learn(page, network)).catch(() => {})
+      if (!query.offset || !isLongList(page.total)) await upTo(learnMs, learn(page, network))
       const annotate = annotator(page.total, network)
       const items: ImageView[] = []
       await visitInSlices(page.items, clock, (item) => items.push(annotate(item)), imagesPerLook)

@@ -41,7 +41,7 @@ export class PeerIdentity {
 
   /**
    * A resumed session presents no certificate, so it is bound to the peer ID, key and name that were verified. TLS 1.3
-   * is required, because earlier versions issue the session before that verification.
+   * is required, because TLS 1.2 issues the session before that verification.
    */
   tlsOptions(peer: CandidatePeer): ConnectionOptions {
     const { serverCaPem, client } = this.#credentials
