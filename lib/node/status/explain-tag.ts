@@ -78,6 +78,7 @@ export function beginCurrentTag(
 export async function explainCurrentTag(
   { registry, repository, tag = 'latest' }: Reference,
   resolution: TagResolution,
+  { mirror }: StatusSources,
 ): Promise<{ step: Step; digest: Digest | undefined } | undefined> {
   const decision = await resolution.decide()
   const { basis, detail } = decision
@@ -89,6 +90,9 @@ export async function explainCurrentTag(
   if (basis === 'unchanged')
     return result('good', 'current', `${name} is current: ${detail}`, decision.digest)
   if (basis === 'registry') {
+    // `explainTag` names the nodes that have the tag only for other platforms.
+    if (mirror.network()?.tags.builds.known({ registry, repository, tag }).found.state === 'foreign')
+      return undefined
     const held = (await resolution.afterFailure())?.build?.digest
     return held === undefined
       ? result('good', 'upstream-decides', detail)

@@ -143,7 +143,7 @@ async function ruleAndTag(
   const first = await ruleStep(reference, pull, sources)
   if (resolution === undefined || ['private', 'excluded', 'not-mirrored'].includes(first.rule?.code ?? ''))
     return first
-  const current = await explainCurrentTag(reference, resolution)
+  const current = await explainCurrentTag(reference, resolution, sources)
   const images = sources.mirror.network()?.imageAccess.images
   const isWithdrawn = pull.builds?.some((digest) => images?.withdrawalOf({ ...reference, digest }))
   const second = isWithdrawn ? await ruleStep(reference, pull, sources) : first
