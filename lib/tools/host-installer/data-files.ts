@@ -31,6 +31,7 @@ const stateFiles = anyOf(
   'refused-pulls',
   'registries',
   'registry-rates',
+  'registry-responses',
   'tag-notes',
   'traffic',
   'withheld',
