@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { createLayoutImageWriter } from '../../lib/adapters/stores/oci-layout/image-writer.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
-import { type Cluster, createCluster } from '../support/cluster.ts'
+import { type Cluster, createCluster, unchecked } from '../support/cluster.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeDockerArchive, writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, hostPlatform } from '../support/oci-image.ts'
@@ -43,7 +43,8 @@ describe('three OCI layout nodes in an air gap', {
 }, () => {
   let cluster: Cluster
   before(async () => {
-    cluster = await createCluster({ nodes: 3, mirrors: [registry] })
+    // These nodes have neither a registry nor a hosts.toml.
+    cluster = await createCluster({ settings: unchecked, nodes: 3, mirrors: [registry] })
   })
   after(() => cluster?.dispose())
 
