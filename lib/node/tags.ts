@@ -84,7 +84,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   const hasPage = pages.checked.bind(pages)
   const replaced = new ReplacedBuilds({
     listPods: options.listPods,
-    isOwn: (...build) => notes.isOwn(...build),
+    isOwn: (name, digest) => notes.isOwn(name, digest),
   })
   const withdrawn = new WithdrawnTags(
     (name) => builds.held(name),

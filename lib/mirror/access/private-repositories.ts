@@ -20,13 +20,13 @@ const maxPresumed = 4
 const maxUndecided = 8_192
 
 /** An image that this node has from its registry. */
-interface PulledImage extends BlobName {
+interface ImageFromRegistry extends BlobName {
   /** It was in the store before Starling first ran. It may then be a copy of an import, which another mirror has served. */
   readonly isPresumed: boolean
 }
 
 /** The registry has refused the image to an anonymous request, at this time. */
-type RefusedImage = PulledImage & { readonly atMs: number }
+type RefusedImage = ImageFromRegistry & { readonly atMs: number }
 
 export interface PrivateRepositoriesOptions {
   readonly catalog: Pick<CatalogService, 'setMarks' | 'markedPeers'>
@@ -55,7 +55,7 @@ export class PrivateRepositories {
   /** By repository. */
   readonly #refused = createLru<string, readonly RefusedImage[]>(maxRepositories)
   /** The images that await a verdict, by `manifestKey`. */
-  readonly #undecided = createLru<string, PulledImage>(maxUndecided)
+  readonly #undecided = createLru<string, ImageFromRegistry>(maxUndecided)
   #isFirstRun = false
   #isListed = false
   #hasChanged = false
@@ -106,7 +106,7 @@ export class PrivateRepositories {
   }
 
   /** Returns false while the image has no verdict of an endpoint. A 404 is none, because a public repository sends it too. */
-  #decide(image: PulledImage): boolean {
+  #decide(image: ImageFromRegistry): boolean {
     const verdict = this.#options.evidence.verdict(byDigest(image, image.digest))
     if (verdict?.source === undefined) return false
     const [key, refused] = [keyOf(image), { ...image, atMs: verdict.atMs }]

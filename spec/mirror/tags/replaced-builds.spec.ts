@@ -7,7 +7,11 @@ import { a, b, name } from './tag-cluster.ts'
 const image = 'registry.test/web:main'
 const waiting = (pullPolicy?: string) => ({ name: image, isAwaited: true, ...(pullPolicy && { pullPolicy }) })
 const podWith = (images: PodFacts['images'], isFinished = false): PodFacts => ({
-  ...{ namespace: 'shop', name: 'pod', uid: 'pod', pullSecrets: [], pullErrors: [] },
+  namespace: 'shop',
+  name: 'pod',
+  uid: 'pod',
+  pullSecrets: [],
+  pullErrors: [],
   isFinished,
   images,
 })
