@@ -1,21 +1,15 @@
 import assert from 'node:assert/strict'
-import { readFile, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
-import { parse, stringify } from 'yaml'
 import { tagCheckMs } from '../../lib/adapters/upstream/tag-check.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import type { ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
 import type { ProblemCode } from '../../lib/base/core/problems.ts'
 import { podObject } from '../images/prefetch/pods.ts'
-import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { createContainer } from '../support/containers.ts'
-import { openCri } from '../support/cri/client.ts'
 import { dockerImage, dockerList } from '../support/docker-schema.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
-import { writeOciArchive } from '../support/oci-files.ts'
 import {
   buildImage,
   hostPlatform,
@@ -24,7 +18,6 @@ import {
   without,
 } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
-import { runOrFail } from '../support/processes.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
@@ -37,6 +30,7 @@ import {
   waitHolders,
   wrongBlobs,
 } from './containerd-lab.ts'
+import { hostsTomlHas, importWithStarling, namesIn, restarter, startControl } from './current-tags-lab.ts'
 import { startPodApis } from './prefetch-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
@@ -48,8 +42,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
   let front: PasswordRegistry
   let intercept: ((path: string) => Promise<number | undefined>) | undefined
   let apis: Awaited<ReturnType<typeof startPodApis>>['apis']
-  /** A containerd without Starling. */
-  let control: TestContainerd
+  let likeControl: Awaited<ReturnType<typeof startControl>>
   const cleanup = new AsyncDisposableStack()
   before(async () => {
     const pods = await startPodApis(cleanup, 3)
@@ -64,19 +57,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     front = cleanup.use(await startTokenRegistry(lab, { intercept: async (path) => intercept?.(path) }))
     for (const user of ['control', ...lab.nodes.map(({ starling }) => starling.name)])
       lab.proxy.redirect(user, front.host)
-    const dir = join(lab.cluster.dir, 'control')
-    const env = {
-      HTTPS_PROXY: lab.proxy.url.replace('//', '//control@'),
-      SSL_CERT_FILE: join(lab.cluster.dir, 'ca.crt'),
-    }
-    control = await startContainerd({
-      dir,
-      certsDir: join(dir, 'certs.d'),
-      env,
-      cri: {},
-      snapshotter: 'native',
-    })
-    cleanup.defer(() => control.kill())
+    likeControl = await startControl(cleanup, lab)
   })
   afterEach(() => {
     intercept = undefined
@@ -121,26 +102,6 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     for (const node of lab.nodes) await readyForOutage(node, target, image)
     return image
   }
-
-  /** Pulls on the node and without Starling. Returns the image ID that both get, or `failed`. */
-  async function likeControl(node: LabNode, target: string, secret?: typeof pullSecret): Promise<string> {
-    const results = [node.containerd, control].map(async ({ socket }) => {
-      using cri = openCri(socket)
-      return await cri.pull(`${registry}/${target}`, secret).catch(() => 'failed')
-    })
-    const [own = '', expected] = await Promise.all(results)
-    assert.equal(own, expected, `${target} differs from a node without Starling`)
-    return own
-  }
-
-  async function importWithStarling({ starling }: LabNode, target: string, image: TestImage): Promise<void> {
-    const archive = join(starling.dir, 'archive.tar')
-    await writeOciArchive(archive, [{ name: `${registry}/${target}`, image }])
-    await runOrFail(process.execPath, [starling.bin, 'import', archive, '--config', starling.configFile])
-  }
-
-  const namesIn = async ({ containerd }: LabNode, repository: string) =>
-    (await containerd.ctr('images', 'ls', '-q')).split('\n').filter((name) => name.includes(repository))
 
   it('an unchanged tag costs one HEAD, and a moved one reaches all nodes with one copy', async () => {
     const target = 'open/web:main'
@@ -323,18 +284,9 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     skip: beyondGate || skipWithoutReleased(),
   }, async () => {
     const [node, target] = [lab.node(2), 'open/upgraded:1']
-    const { starling } = node
-    const [bin, config] = [starling.bin, await readFile(starling.configFile, 'utf8')]
-    const hasOldFile = async () =>
-      (await readFile(join(starling.dir, 'certs.d', registry, 'hosts.toml'), 'utf8')).includes('/last')
-    async function restart(program: string, changes: object) {
-      await starling.stop()
-      await gets(node, target, await push(target, `stopped ${JSON.stringify(changes)}`))
-      starling.bin = program
-      await writeFile(starling.configFile, stringify({ ...parse(config), ...changes }))
-      await starling.start()
-      await lab.cluster.waitWhole()
-    }
+    const { bin } = node.starling
+    const hasOldFile = () => hostsTomlHas(node, '/last')
+    const restart = await restarter(lab, node, async (seed) => gets(node, target, await push(target, seed)))
     await restart(await releasedBin(), { resolveTags: 'fresh', removeHostsAtStop: false })
     await eventually(hasOldFile, waiting)
     await restart(bin, { manageHosts: false, removeHostsAtStop: false })

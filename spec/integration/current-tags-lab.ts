@@ -1,0 +1,71 @@
+import assert from 'node:assert/strict'
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { parse, stringify } from 'yaml'
+import { startContainerd } from '../support/containerd.ts'
+import { openCri, type PullSecret } from '../support/cri/client.ts'
+import { writeOciArchive } from '../support/oci-files.ts'
+import type { TestImage } from '../support/oci-image.ts'
+import { runOrFail } from '../support/processes.ts'
+import { type Lab, type LabNode, registry } from './containerd-lab.ts'
+
+/** Starts a containerd without Starling, whose proxy user is `control`. */
+export async function startControl(cleanup: AsyncDisposableStack, lab: Lab) {
+  const dir = join(lab.cluster.dir, 'control')
+  const env = {
+    HTTPS_PROXY: lab.proxy.url.replace('//', '//control@'),
+    SSL_CERT_FILE: join(lab.cluster.dir, 'ca.crt'),
+  }
+  const control = await startContainerd({
+    dir,
+    certsDir: join(dir, 'certs.d'),
+    env,
+    cri: {},
+    snapshotter: 'native',
+  })
+  cleanup.defer(() => control.kill())
+
+  /** Pulls on the node and without Starling. Returns the image ID that both get, or `failed`. */
+  return async function likeControl(node: LabNode, target: string, secret?: PullSecret): Promise<string> {
+    const results = [node.containerd, control].map(async ({ socket }) => {
+      using cri = openCri(socket)
+      return await cri.pull(`${registry}/${target}`, secret).catch(() => 'failed')
+    })
+    const [own = '', expected] = await Promise.all(results)
+    assert.equal(own, expected, `${target} differs from a node without Starling`)
+    return own
+  }
+}
+
+export async function importWithStarling(
+  { starling }: LabNode,
+  target: string,
+  image: TestImage,
+): Promise<void> {
+  const archive = join(starling.dir, 'archive.tar')
+  await writeOciArchive(archive, [{ name: `${registry}/${target}`, image }])
+  await runOrFail(process.execPath, [starling.bin, 'import', archive, '--config', starling.configFile])
+}
+
+export const namesIn = async ({ containerd }: LabNode, repository: string) =>
+  (await containerd.ctr('images', 'ls', '-q')).split('\n').filter((name) => name.includes(repository))
+
+export const hostsTomlHas = async ({ starling }: LabNode, text: string) =>
+  (await readFile(join(starling.dir, 'certs.d', registry, 'hosts.toml'), 'utf8')).includes(text)
+
+/** Returns a function that restarts the node with another program, and with changes to its present settings. */
+export async function restarter(
+  lab: Lab,
+  { starling }: LabNode,
+  whileStopped: (seed: string) => Promise<void>,
+) {
+  const config = parse(await readFile(starling.configFile, 'utf8'))
+  return async (program: string, changes: object) => {
+    await starling.stop()
+    await whileStopped(`stopped ${JSON.stringify(changes)}`)
+    starling.bin = program
+    await writeFile(starling.configFile, stringify({ ...config, ...changes }))
+    await starling.start()
+    await lab.cluster.waitWhole()
+  }
+}
