@@ -2,10 +2,14 @@ import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { parse, stringify } from 'yaml'
+import type { StatusView } from '../../lib/base/core/ops-view.ts'
+import type { ProblemCode } from '../../lib/base/core/problems.ts'
+import { podObject } from '../images/prefetch/pods.ts'
 import { startContainerd } from '../support/containerd.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import type { TestImage } from '../support/oci-image.ts'
+import { hasProblem } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
 import { type Lab, type LabNode, registry } from './containerd-lab.ts'
 
@@ -68,4 +72,14 @@ export async function restarter(
     await starling.start()
     await lab.cluster.waitWhole()
   }
+}
+
+export const reports = async ({ starling }: LabNode, code: ProblemCode, text: string) =>
+  hasProblem(await starling.ops<StatusView>('status'), code, text)
+
+/** A pod whose last pull of the image has failed. */
+export function failingPod(name: string, pullPolicy: string) {
+  const pod = podObject({ name: 'pod', images: [name], revision: '1', createdMs: Date.now(), pullPolicy })
+  const waiting = { name, state: { waiting: { reason: 'ErrImagePull' } } }
+  return { ...pod, status: { phase: 'Pending', containerStatuses: [waiting] } }
 }

@@ -2,9 +2,7 @@ import assert from 'node:assert/strict'
 import { after, afterEach, before, describe, it } from 'node:test'
 import { tagCheckMs } from '../../lib/adapters/upstream/tag-check.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
-import type { ImageView, StatusView } from '../../lib/base/core/ops-view.ts'
-import type { ProblemCode } from '../../lib/base/core/problems.ts'
-import { podObject } from '../images/prefetch/pods.ts'
+import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { createContainer } from '../support/containers.ts'
 import { dockerImage, dockerList } from '../support/docker-schema.ts'
 import { elapse } from '../support/elapse.ts'
@@ -17,7 +15,6 @@ import {
   type TestImage,
   without,
 } from '../support/oci-image.ts'
-import { hasProblem } from '../support/problems.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
@@ -30,10 +27,11 @@ import {
   waitHolders,
   wrongBlobs,
 } from './containerd-lab.ts'
-import { hostsTomlHas, importWithStarling, namesIn, restarter, startControl } from './current-tags-lab.ts'
+import * as steps from './current-tags-lab.ts'
 import { startPodApis } from './prefetch-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
+const { failingPod, hostsTomlHas, importWithStarling, namesIn, reports, restarter, startControl } = steps
 const layerBytes = 1_000_000
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 
@@ -252,13 +250,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     const name = `${registry}/${target}`
     const old = await held(target)
     const next = await push(target, 'new')
-    const wait = (pullPolicy: string) => {
-      const pod = podObject({ name: 'pod', images: [name], revision: '1', createdMs: Date.now(), pullPolicy })
-      const waiting = { name, state: { waiting: { reason: 'ErrImagePull' } } }
-      apis[2]?.pods.set('pod', { ...pod, status: { phase: 'Pending', containerStatuses: [waiting] } })
-    }
-    const reports = async (code: ProblemCode, text: string) =>
-      hasProblem(await node.starling.ops<StatusView>('status'), code, text)
+    const wait = (pullPolicy: string) => apis[2]?.pods.set('pod', failingPod(name, pullPolicy))
     intercept = async (path) => (path.includes('/manifests/sha256') ? 429 : undefined)
     assert.equal(await likeControl(node, target), 'failed')
     await elapse(10_000, "the kubelet's back-off")
@@ -266,7 +258,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     wait('Always')
     await elapse(10_000, "the kubelet's back-off")
     assert.equal(await likeControl(node, target), 'failed')
-    assert.ok(await reports('PULL_FAILING', 'imagePullPolicy'))
+    assert.ok(await reports(node, 'PULL_FAILING', 'imagePullPolicy'))
     const explained = await explain(2, target)
     assert.deepEqual([explained.outcome, tagStep(explained)], ['fails', 'not-served'])
 
@@ -274,10 +266,10 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     await elapse(10_000, "the kubelet's back-off")
     assert.equal((await explain(2, target)).digest, old.root.digest)
     await gets(node, target, old)
-    await eventually(() => reports('OLD_BUILD_SERVED', name), waiting)
+    await eventually(() => reports(node, 'OLD_BUILD_SERVED', name), waiting)
     intercept = undefined
     assert.equal(await likeControl(node, target), next.config.digest)
-    await eventually(async () => !(await reports('OLD_BUILD_SERVED', name)), waiting)
+    await eventually(async () => !(await reports(node, 'OLD_BUILD_SERVED', name)), waiting)
   })
 
   it('no pull fails while a node of 0.14.0 with resolveTags: fresh is upgraded, or before its hosts.toml is rewritten', {
