@@ -101,7 +101,7 @@ describe('nodes with and without AES instructions', { skip: !hasHardwareAes && '
     skip: beyondGate || skipWithoutReleased(),
   }, async () => {
     for (const [round, bin] of [await releasedBin(), weak.bin].entries()) {
-      const blob = await shareBlob(weak, fast, `round ${round}`)
+      const blob = await shareBlob(weak, fast, `round-${round}`)
       assert.equal(await blob.pull(), 'crc32')
       await weak.stop()
       weak.bin = bin
