@@ -30,7 +30,9 @@ async function refusals(node: ClusterNode): Promise<number> {
 describe('a cluster of the released version', { skip: skipWithoutReleased() }, () => {
   it('is upgraded node by node and partly rolled back, while membership and sharing keep working', async (t) => {
     const [released, current] = [await releasedBin(), await builtBin()]
-    await withCluster({ nodes: 6, bin: released }, async ({ nodes, node, trustDir }) => {
+    // These nodes have no registry, so they serve every image and tag from their peers.
+    const configure = (config: object) => ({ ...config, private: [], resolveTags: true })
+    await withCluster({ nodes: 6, bin: released, configure }, async ({ nodes, node, trustDir }) => {
       const steps = [
         ...nodes.map((member) => [member, current] as const),
         [node(1), released] as const,
