@@ -239,13 +239,12 @@ describe('a public image', () => {
     return image
   }
 
-  it('needs credentials once a pull has met a refusal, until the registry serves it again', async () => {
-    const image = await seedDenied(401)
+  it('fails by digest too once a pull has met a block, until the registry serves it again', async () => {
+    const image = await seedDenied(412)
     assert.deepEqual([await b.pull(image), await b.pull(byDigest(image))], ['failed', 'failed'])
     await becomes(() => isReported(image), true)
-    assert.equal(await b.pull(image, credentials), 'peers')
     registry.denials.clear()
-    await b.pull(byDigest(image))
+    assert.equal(await b.pull(byDigest(image)), 'peers')
     await becomes(() => reasonOn(a, image), 'public')
   })
 

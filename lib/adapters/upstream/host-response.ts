@@ -43,14 +43,16 @@ export function isRefusal(response: HostResponse): boolean {
 }
 
 /**
- * The denial of the registry itself, which is the last host. A cache may refuse images in its own outage. While an earlier host fails,
- * only a block counts, because that host may be the only one that has ever had the image.
+ * The denial of the last host. No outage looks like a block, so any such host's block counts. Other denials must be the registry's own,
+ * because a cache may send them in an outage. They also need every earlier host to work, because the image may exist only there.
  */
 export function denialOf(responses: readonly HostResponse[]): Denial | undefined {
   const last = responses.at(-1)
-  if (!last?.isExplicit || last.host.namespace !== undefined) return undefined
+  if (!last?.isExplicit) return undefined
   const denial = denials[last.status]
-  return denial === 'blocked' || !responses.some((one) => outcomeOf(one) === 'outage') ? denial : undefined
+  if (denial === 'blocked') return denial
+  const isCertain = last.host.namespace === undefined && !responses.some((one) => outcomeOf(one) === 'outage')
+  return isCertain ? denial : undefined
 }
 
 /** Names the host of a response, unless it is the registry itself. */

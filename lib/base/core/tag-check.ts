@@ -22,7 +22,7 @@ export type TagCheck = {
       readonly isServedLater?: true
       /** Set if the last host has refused the tag in a registry's protocol, unlike a firewall or a login page. A cache may do so in an outage. */
       readonly refusedBy?: 'registry' | 'endpoint'
-      /** The registry itself blocks the tag's build, whatever the credentials. */
+      /** The last host blocks the tag's build, whatever the credentials. */
       readonly isBlocked?: true
       /** The digest of a successful response that is no manifest, such as a maintenance page. */
       readonly page?: Digest

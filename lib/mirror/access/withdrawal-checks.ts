@@ -70,7 +70,7 @@ export class WithdrawalChecks {
   async tagChecked(name: ManifestName, check: TagCheck): Promise<void> {
     if (check.state === 'served')
       void this.#recheckBuilds({ ...name, builds: [check.digest] }, (state) => state !== 'served')
-    else if (check.state === 'refused' && check.refusedBy === 'registry')
+    else if (check.state === 'refused' && (check.isBlocked || check.refusedBy === 'registry'))
       await this.#recheckBuilds(name, (state) => !closesImage(state))
   }
 

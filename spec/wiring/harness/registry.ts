@@ -32,7 +32,7 @@ export async function startRegistry() {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
     /** With `down`, every response is a 503. */
     state: 'up' as 'up' | 'down',
-    /** By repository: 401 makes it private, and any other status is the response to every client. */
+    /** The status with which it responds to every client, by repository. */
     denials: new Map<string, number>(),
     /** Until the result is disposed, each response waits for this function. */
     intercept(next: typeof beforeResponse): Disposable {
@@ -70,15 +70,14 @@ export async function startRegistry() {
       images.find((one) => one.repository === repository && one.blobs.has(target as Digest))
     const denial = registry.denials.get(repository)
     const isRefused =
-      (repository.startsWith('private/') || denial === 401) &&
-      request.headers.authorization !== `Basic ${btoa(credentials)}`
+      repository.startsWith('private/') && request.headers.authorization !== `Basic ${btoa(credentials)}`
     const fail = (status: number, code: string, headers = {}) =>
       void response
         .writeHead(status, { 'content-type': 'application/json', ...headers })
         .end(JSON.stringify({ errors: [{ code }] }))
     if (registry.state === 'down') return fail(503, 'UNAVAILABLE')
     if (isRefused) return fail(401, 'UNAUTHORIZED', { 'www-authenticate': 'Basic realm="test"' })
-    if (denial !== undefined && denial !== 401) return fail(denial, 'DENIED')
+    if (denial !== undefined) return fail(denial, 'DENIED')
     if (request.url === '/v2/') return void response.end('{}')
     if (image === undefined) return fail(404, 'MANIFEST_UNKNOWN')
     request.url = `/${kind}/${target.startsWith('sha256:') ? target : image.root.digest}`
