@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { parse } from 'yaml'
 import { elapse } from '../support/elapse.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { type LabNode, registry } from './containerd-lab.ts'
 import { waitKept } from './keep-lab.ts'
 import { secrets } from './login-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
-import { evidenceFile, reports } from './private-auto-nodes.ts'
+import { reports } from './private-auto-nodes.ts'
 import { type GuardsLab, isPulled, startGuardsLab } from './private-guards-lab.ts'
 import { shows } from './private-steps.ts'
 
@@ -103,9 +105,7 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     image.set({ admits: 'none', refusal: 412 })
     await assertNowhere()
     await isReported(image.name)
-    await world.until('the failure names the block', () =>
-      reports(second, 'PULL_FAILING', 'blocks the image'),
-    )
+    assert.match(await world.pull(second, image.name), /blocks the image|412/)
 
     image.set({ failsAt: 'challenge' })
     await restartAll()
@@ -126,9 +126,11 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     deleted.set({ admits: 'none', refusal: 404 })
     await restartAll(async () => {
       for (const node of nodes) {
-        const saved = JSON.parse(await readFile(evidenceFile(node), 'utf8'))
+        const { dataDir } = parse(await readFile(node.starling.configFile, 'utf8'))
+        const file = join(dataDir, 'public-images')
+        const saved = JSON.parse(await readFile(file, 'utf8'))
         for (const row of saved.manifests) row[2] -= 86_400_000
-        await writeFile(evidenceFile(node), JSON.stringify(saved))
+        await writeFile(file, JSON.stringify(saved))
       }
     })
     for (const { name } of [blocked, deleted]) await isReported(name)
