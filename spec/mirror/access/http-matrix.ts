@@ -91,7 +91,7 @@ export const mainRules: readonly Rule[] = [
 export const furtherRules: readonly Rule[] = [
   [
     'without private images',
-    { keys: { private: [] }, statuses: [401, 401] },
+    { keys: { private: [], resolveTags: true }, statuses: [401, 401] },
     { withoutCertificate: all, publicKey: all },
   ],
   ['on the private list', { keys: list, statuses: [200, 200] }, closed],

@@ -96,7 +96,7 @@ export async function startHttpNodes({
   const { store, keep } = nodes.node(0)
   for (const blob of image.blobs.values()) await store.write(blob, isImport ? undefined : source)
   for (const name of [`${source}:1`, `${source}@${target}`])
-    store.name(name, { target, ...(isImport && { imported: true }) })
+    store.name(name, { target, ...(isImport && { imported: true, importer: 'starling' }) })
   const atMs = nodes.clock.wallMs()
   const user = { id: userIdOf(podIn('shop')), repositories: [source] }
   const started = [{ namespace: 'k8s.io', image: `${source}:1`, user, sinceMs: atMs, lastUsedMs: atMs }]
