@@ -46,13 +46,20 @@ export function isRefusal(response: HostResponse): boolean {
  * The denial of the last host. No outage looks like a block, so any such host's block counts. Other denials must be the registry's own,
  * because a cache may send them in an outage. They also need every earlier host to work, because the image may exist only there.
  */
-export function denialOf(responses: readonly HostResponse[]): Denial | undefined {
+export function denialOf(all: readonly HostResponse[]): Denial | undefined {
+  const responses = withoutFailedSchemes(all)
   const last = responses.at(-1)
   if (!last?.isExplicit) return undefined
   const denial = denials[last.status]
   if (denial === 'blocked') return denial
   const isCertain = last.host.namespace === undefined && !responses.some((one) => outcomeOf(one) === 'outage')
   return isCertain ? denial : undefined
+}
+
+/** A plain-HTTP registry is usually followed by its own HTTPS address, whose failure shows nothing about the registry. */
+export function withoutFailedSchemes(responses: readonly HostResponse[]): HostResponse[] {
+  const responding = new Set(responses.flatMap(({ host, failure }) => (failure ? [] : hostId(host))))
+  return responses.filter(({ host, failure }) => !failure || !responding.has(hostId(host)))
 }
 
 /** Names the host of a response, unless it is the registry itself. */
@@ -65,7 +72,9 @@ export function mirrorOf(response: HostResponse | undefined): { readonly mirror?
 export function mayServeContainerd(response: HostResponse): boolean {
   // Some registries hide private repositories behind 404.
   const isWithheld = isRefusal(response) || outcomeOf(response) === 'missing'
-  return response.failure === 'tls' || (isWithheld && response.host.hasCredentials === true)
+  // No credentials lift a block.
+  const isBlocked = response.isExplicit && denials[response.status] === 'blocked'
+  return response.failure === 'tls' || (isWithheld && !isBlocked && response.host.hasCredentials === true)
 }
 
 /** Whether a status shows that a registry is up. A 407 comes from a proxy, and so may a 5xx. */

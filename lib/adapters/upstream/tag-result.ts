@@ -3,7 +3,14 @@
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { classify } from './classify.ts'
-import { denialOf, type HostResponse, isRefusal, mayServeContainerd, mirrorOf } from './host-response.ts'
+import {
+  denialOf,
+  type HostResponse,
+  isRefusal,
+  mayServeContainerd,
+  mirrorOf,
+  withoutFailedSchemes,
+} from './host-response.ts'
 import type { Finding } from './silent-endpoints.ts'
 
 /** Containerd would end at this host, or may do so with the node's credentials or its own TLS settings. */
@@ -60,7 +67,7 @@ function stateOf(responses: readonly HostResponse[]): TagCheck {
     isLast,
   )
   if (found.outcome === 'outage') return { state: 'down', problem: found.by?.problem ?? 'no host responds' }
-  const last = responses.at(-1)
+  const last = withoutFailedSchemes(responses).at(-1)
   const refusedBy = last?.host.namespace === undefined ? 'registry' : 'endpoint'
   const explicit = last?.isExplicit && page === undefined && ({ refusedBy } as const)
   if (found.outcome === 'missing') return { state: 'missing', hasCredentials, ...explicit }

@@ -69,6 +69,7 @@ export async function setUp(
   })
   t.after(() => client[Symbol.dispose]())
   return {
+    hosts,
     servers,
     requests,
     containerd,

@@ -85,6 +85,26 @@ for (const [title, hosts, denial, more] of [
     assert.equal('isBlocked' in (await check({})), denial === 'blocked')
   })
 
+for (const [code, denial] of [
+  [401, 'refused'],
+  [412, 'blocked'],
+] as const)
+  it(`a plain-HTTP registry's ${code} counts, although its HTTPS address follows and fails`, async (t) => {
+    const { client, check, hosts, containerd } = await setUp(t, [status(code)])
+    hosts.push({ url: hosts[0]!.url.replace('http:', 'https:') })
+    containerd.push('responded', 'responded')
+    assert.equal((await client.probeImage({ ...name, reference: digest }, { held: [] })).denial, denial)
+    for (const options of [{}, forPull])
+      assert.equal('isBlocked' in (await check(options)), denial === 'blocked')
+  })
+
+it("a cache's block does not count if the registry serves the image, even if the node has credentials for the cache", async (t) => {
+  const { client, check, hosts } = await setUp(t, [status(412), serves])
+  hosts[0] = { ...hosts[0]!, namespace: name.registry, hasCredentials: true }
+  assert.equal((await client.probeImage({ ...name, reference: digest }, { held: [] })).denial, undefined)
+  assert.equal('isBlocked' in (await check({})), false)
+})
+
 for (const [title, hosts, outcome, expected] of [
   ['plain text', [text], 'page', true],
   ['a 204', [status(204)], 'page', true],
