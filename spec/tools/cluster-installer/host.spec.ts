@@ -122,6 +122,21 @@ it("finds containerd's proxy in its unit, with systemd's precedence", async () =
   })
 })
 
+const clusterNames = '.svc,.cluster.local,10.42.0.0/16,10.43.0.0/16'
+
+for (const [variables, expected] of [
+  ['HTTPS_PROXY=http://all NO_PROXY=.a.test', `.a.test,${clusterNames}`],
+  ['HTTPS_PROXY=http://all NO_PROXY=.a.test CONTAINERD_NO_PROXY=.b.test', '.b.test'],
+  ['K3S_TOKEN=a', undefined],
+])
+  it(`finds the exceptions that K3s passes to containerd for ${variables}`, async () => {
+    await using host = await hostWith({
+      ...runBy('k3s.service'),
+      'etc/systemd/system/k3s.service': `Environment=${variables}`,
+    })
+    assert.equal((await readHostProxy(host.path)).NO_PROXY, expected)
+  })
+
 it('finds the proxy that RKE2 passes to containerd, and none without a service', async () => {
   await using host = await hostWith({
     ...runBy('rke2-agent.service'),
@@ -129,7 +144,7 @@ it('finds the proxy that RKE2 passes to containerd, and none without a service',
       'EnvironmentFile=-/etc/default/%N\nEnvironmentFile=-/etc/missing',
     'etc/default/rke2-agent': "HTTPS_PROXY=http://all\nCONTAINERD_HTTPS_PROXY='http://pulls'\nRKE2_TOKEN=a\n",
   })
-  assert.deepEqual(await readHostProxy(host.path), { HTTPS_PROXY: 'http://pulls' })
+  assert.deepEqual(await readHostProxy(host.path), { HTTPS_PROXY: 'http://pulls', NO_PROXY: clusterNames })
   await using other = await hostWith(runBy('runtime'))
   assert.deepEqual(await readHostProxy(other.path), {})
 })

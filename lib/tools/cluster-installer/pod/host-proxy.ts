@@ -16,6 +16,8 @@ const systemdDirs = [
   '/lib/systemd',
 ]
 const maxAncestors = 8
+/** K3s and RKE2 add the cluster's domain and ranges to `NO_PROXY` when they start. These are their defaults. */
+const clusterExceptions = '.svc,.cluster.local,10.42.0.0/16,10.43.0.0/16'
 
 const readOnHost = (root: string, path: string) => readFile(onHost(root, path), 'utf8').catch(() => undefined)
 
@@ -34,15 +36,19 @@ export async function readHostProxy(root: string): Promise<Record<string, string
     const path = file.replace(/^-/, '').replaceAll('%N', unit.replace(/\.service$/, ''))
     Object.assign(environment, parseEnv((await readOnHost(root, path)) ?? ''))
   }
+  const pick = (prefix: string): Record<string, string> =>
+    Object.fromEntries(
+      proxyVariables.flatMap((name) => {
+        const value = environment[prefix + name] || environment[prefix + name.toLowerCase()]
+        return value ? [[name, value]] : []
+      }),
+    )
+  const common = pick('')
+  if (!/^(?:k3s|rke2)/.test(unit)) return common
   // K3s and RKE2 pass a variable with this prefix to containerd alone.
-  const prefixes = /^(?:k3s|rke2)/.test(unit) ? ['CONTAINERD_', ''] : ['']
-  return Object.fromEntries(
-    proxyVariables.flatMap((name) => {
-      const names = prefixes.flatMap((prefix) => [prefix + name, prefix + name.toLowerCase()])
-      const value = names.map((one) => environment[one]).find(Boolean)
-      return value === undefined ? [] : [[name, value]]
-    }),
-  )
+  const own = pick('CONTAINERD_')
+  if (Object.keys({ ...common, ...own }).length === 0) return {}
+  return { ...common, NO_PROXY: [common.NO_PROXY ?? [], clusterExceptions].flat().join(), ...own }
 }
 
 /** The container's shim is one of its ancestors, and stays in the cgroup of containerd's service. */
