@@ -208,9 +208,11 @@ export class NamespaceAccess {
     }
     // No container depends on a refresh, so it justifies no build that a namespace has not run.
     if (isRefresh && !users.every(({ ran }) => ran.includes(digest))) return noPod
-    // A public build in the same repository needed no credentials.
     const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build), 'obstructed').isOpen
-    const podRecords = users.map(({ ran }) => ran.some((build) => build === digest || isPrivate(build)))
+    // A build that is public, or was until its withdrawal, shows no credentials for the repository.
+    const showsAccess = (build: Digest) =>
+      isPrivate(build) && images.withdrawalOf(byDigest(name, build)) === undefined
+    const podRecords = users.map(({ ran }) => ran.some((build) => build === digest || showsAccess(build)))
     const unknown = users[podRecords.indexOf(false)]?.pod
     if (unknown !== undefined) return blockedBy('no-record', unknown)
     const exceeded = users.find(({ wanted }) => this.#areOlder(name, wanted, digest))?.waiter

@@ -28,6 +28,10 @@ interface ImageFromRegistry extends BlobName {
 /** The registry has refused the image to an anonymous request, at this time. */
 type RefusedImage = ImageFromRegistry & { readonly atMs: number }
 
+/** An image without `atMs` awaits its verdict. */
+type SavedImage = ImageFromRegistry | RefusedImage
+const isRefused = (image: SavedImage) => 'atMs' in image
+
 export interface PrivateRepositoriesOptions {
   readonly catalog: Pick<CatalogService, 'setMarks' | 'markedPeers'>
   readonly evidence: Pick<Evidence, 'verdict'>
@@ -35,7 +39,7 @@ export interface PrivateRepositoriesOptions {
   readonly holds: (image: BlobName) => boolean
   /** Whether this node or a live peer has the image as an import or a local build. */
   readonly isImport: (image: BlobName) => boolean
-  readonly file: Pick<StateFile<readonly RefusedImage[]>, 'load' | 'save'>
+  readonly file: Pick<StateFile<readonly SavedImage[]>, 'load' | 'save'>
 }
 
 const keyOf = ({ registry, repository }: RepositoryName) => `${registry}/${repository}`
@@ -67,7 +71,9 @@ export class PrivateRepositories {
   async load(): Promise<void> {
     const saved = await this.#options.file.load()
     this.#isFirstRun = saved === undefined
-    for (const [key, images] of Map.groupBy(saved ?? [], keyOf)) this.#refused.set(key, images)
+    for (const [key, images] of Map.groupBy(saved?.filter(isRefused) ?? [], keyOf))
+      this.#refused.set(key, images)
+    for (const image of saved ?? []) if (!isRefused(image)) this.#undecided.set(manifestKey(image), image)
     this.#announce()
   }
 
@@ -87,6 +93,7 @@ export class PrivateRepositories {
       if (provenance !== 'pulled' || stored.kept || stored.isImportEnded || holds(image) || isImport(image))
         continue
       this.#undecided.set(manifestKey(image), { registry, repository, digest, isPresumed })
+      this.#hasChanged = true
     }
     this.#hasChanged ||= isPresumed
   }
@@ -95,14 +102,15 @@ export class PrivateRepositories {
   async review(): Promise<void> {
     const { file, isImport } = this.#options
     for (const [key, image] of [...this.#undecided].reverse())
-      if (isImport(image) || this.#decide(image)) this.#undecided.delete(key)
+      if (isImport(image)) this.#hasChanged = this.#undecided.delete(key)
+      else if (this.#decide(image)) this.#undecided.delete(key)
     // The node with the import may start later than this one.
     for (const key of [...this.#refused.keys()])
       this.#keep(key, (image) => !image.isPresumed || !isImport(image))
     if (!this.#hasChanged) return
     this.#hasChanged = false
     this.#announce()
-    await file.save(() => this.#all())
+    await file.save(() => [...this.#all(), ...[...this.#undecided.values()].reverse()])
   }
 
   /** Returns false while the image has no verdict of an endpoint. A 404 is none, because a public repository sends it too. */
@@ -136,14 +144,14 @@ export class PrivateRepositories {
   }
 }
 
-export function privateRepositoriesFile(dataDir: string, log: Logger): StateFile<readonly RefusedImage[]> {
+export function privateRepositoriesFile(dataDir: string, log: Logger): StateFile<readonly SavedImage[]> {
   const format = {
     what: 'private repositories',
-    maxSizeBytes: maxRepositories * maxPresumed * 1_024,
-    encode: (images: readonly RefusedImage[]) => `${JSON.stringify({ version: 1, images })}\n`,
-    decode(bytes: Buffer): RefusedImage[] {
+    maxSizeBytes: (maxRepositories * maxPresumed + maxUndecided) * 1_024,
+    encode: (images: readonly SavedImage[]) => `${JSON.stringify({ version: 1, images })}\n`,
+    decode(bytes: Buffer): SavedImage[] {
       const { version, images } = JSON.parse(bytes.toString('utf8')) as Record<string, unknown>
-      if (version !== 1 || !Array.isArray(images) || !images.every(isRefusedImage))
+      if (version !== 1 || !Array.isArray(images) || !images.every(isSavedImage))
         throw new Error('the file is malformed or has an unknown version')
       return images
     },
@@ -151,7 +159,7 @@ export function privateRepositoriesFile(dataDir: string, log: Logger): StateFile
   return new StateFile(join(dataDir, 'private-repositories'), format, log)
 }
 
-function isRefusedImage(value: unknown): value is RefusedImage {
+function isSavedImage(value: unknown): value is SavedImage {
   if (!isObject(value)) return false
   const { registry, repository, digest, isPresumed, atMs } = value
   return (
@@ -159,6 +167,6 @@ function isRefusedImage(value: unknown): value is RefusedImage {
     typeof digest === 'string' &&
     isDigest(digest) &&
     typeof isPresumed === 'boolean' &&
-    typeof atMs === 'number'
+    (atMs === undefined || typeof atMs === 'number')
   )
 }

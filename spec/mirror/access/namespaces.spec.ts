@@ -57,6 +57,12 @@ for (const [title, pods, situation, expected] of [
     { state: 'no-record', pod: 'guest/api' },
   ],
   [
+    'a record for a build that was public until its withdrawal opens no private one',
+    [pod('shop'), pod('guest')],
+    { ran: { shop: [digest], guest: [untagged] }, withdrawn: { [untagged]: 'refused' } },
+    { state: 'no-record', pod: 'guest/api' },
+  ],
+  [
     'a record for another tag alone gets nothing',
     [pod('bank')],
     { ran: { ...both, bank: [untagged] } },

@@ -99,6 +99,15 @@ it("a copy of a peer's build is no sign either, even after the build has gone an
   assert.equal(await restarted.isPrivate(), true)
 })
 
+it('an image that still awaits its verdict counts after a restart', async (t) => {
+  const { start, verdicts } = await setUp(t)
+  const node = await start([stored('1')])
+  assert.equal(await node.isPrivate(), false)
+  const restarted = await start([stored('1')])
+  verdicts.set(fakeDigest('1'), refused)
+  assert.equal(await restarted.isPrivate(), true)
+})
+
 it('a copy that has inherited an import on its arrival is no sign', async (t) => {
   const { start, imports } = await setUp(t)
   const node = await start()
