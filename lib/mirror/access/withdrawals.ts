@@ -22,7 +22,7 @@ const responseMark = ({ registry, repository, digest }: BlobName): CatalogMark =
   text: `response ${repository}@${digest}`,
 })
 
-interface Entry {
+interface KnownResponse {
   /** Its `reference` is the name that reports show. */
   readonly image: HeldImage
   readonly value: ResponseValue
@@ -34,7 +34,7 @@ export interface WithdrawalsOptions {
   readonly catalog: Pick<CatalogService, 'markValues' | 'setMarks' | 'hasLocal' | 'findHolders'>
   /** One name for each manifest that this node has pulled. Undefined until the store is listed. */
   readonly held: () => readonly LocalImage[] | undefined
-  readonly file: Pick<StateFile<readonly Entry[]>, 'load' | 'save' | 'settled'>
+  readonly file: Pick<StateFile<readonly KnownResponse[]>, 'load' | 'save' | 'settled'>
   readonly clock: Clock
 }
 
@@ -47,7 +47,7 @@ export class Withdrawals {
   readonly #options: WithdrawalsOptions
   readonly #startedMs: number
   /** By `manifestKey`. */
-  readonly #entries = new Map<string, Entry>()
+  readonly #entries = new Map<string, KnownResponse>()
   #announced = ''
   #isDirty = false
 
@@ -119,7 +119,7 @@ export class Withdrawals {
     this.#isDirty = false
   }
 
-  #marksOf({ image, value, isOwn }: Entry, local: LocalImage | undefined): CatalogMark[] {
+  #marksOf({ image, value, isOwn }: KnownResponse, local: LocalImage | undefined): CatalogMark[] {
     const marksFor = (digest: HeldImage['digest']) => ({ ...responseMark({ ...image, digest }), value })
     // An index's grant also covers the manifests of its platforms.
     if (stateOf(value) !== 'served') return [image.digest, ...(local?.platforms ?? [])].map(marksFor)
@@ -141,7 +141,7 @@ export class Withdrawals {
     return isInCluster(this.#options.catalog, registry, digest)
   }
 
-  #set({ image: { registry, repository, reference, digest }, ...entry }: Entry): void {
+  #set({ image: { registry, repository, reference, digest }, ...entry }: KnownResponse): void {
     const key = manifestKey({ registry, repository, digest })
     const shown = isDigest(reference) ? (this.#entries.get(key)?.image.reference ?? reference) : reference
     this.#entries.delete(key)
@@ -153,8 +153,8 @@ export class Withdrawals {
   }
 }
 
-export function withdrawalsFile(dataDir: string, log: Logger): StateFile<readonly Entry[]> {
-  const rowOf = ({ image, value, isOwn }: Entry) => [
+export function withdrawalsFile(dataDir: string, log: Logger): StateFile<readonly KnownResponse[]> {
+  const rowOf = ({ image, value, isOwn }: KnownResponse) => [
     image.registry,
     image.repository,
     image.reference,
@@ -165,8 +165,9 @@ export function withdrawalsFile(dataDir: string, log: Logger): StateFile<readonl
   const format = {
     what: 'responses about public images',
     maxSizeBytes: maxEntries * 1_024,
-    encode: (entries: readonly Entry[]) => `${JSON.stringify({ version: 1, images: entries.map(rowOf) })}\n`,
-    decode(bytes: Buffer): Entry[] {
+    encode: (entries: readonly KnownResponse[]) =>
+      `${JSON.stringify({ version: 1, images: entries.map(rowOf) })}\n`,
+    decode(bytes: Buffer): KnownResponse[] {
       const { version, images } = JSON.parse(bytes.toString('utf8'))
       if (version !== 1 || !Array.isArray(images))
         throw new Error('the file is malformed or has an unknown version')
@@ -176,7 +177,7 @@ export function withdrawalsFile(dataDir: string, log: Logger): StateFile<readonl
   return new StateFile(join(dataDir, 'registry-responses'), format, log)
 }
 
-function entryOf(row: unknown): Entry[] {
+function entryOf(row: unknown): KnownResponse[] {
   const fields: unknown[] = Array.isArray(row) ? row : []
   const [registry = '', repository = '', reference = '', digest = ''] = fields.map(String)
   const value = Number(fields[4])
