@@ -8,6 +8,7 @@ import { createSupervisorClient } from '../../../lib/cluster/supervisor/client.t
 import { supervisorOpenApi, supervisorRoutes } from '../../../lib/cluster/supervisor/openapi.ts'
 import { supervisorSchemas } from '../../../lib/cluster/supervisor/schemas.ts'
 import { issueClientCertificate, issueServingCertificate } from '../../../lib/cluster/trust/certificates.ts'
+import { makeIdentityPem, readIdentity } from '../../../lib/cluster/trust/identity.ts'
 import { joinRequest, joinTestNode, startTestServer, type TestServer } from '../../support/test-supervisor.ts'
 import { makeTestAuthority, testTerms } from '../../support/test-trust.ts'
 
@@ -217,12 +218,9 @@ describe('the supervisor API', () => {
     asServer.close()
     const asked = await joinRequest(server.serverToken, { name: 'server-2' })
     const { name, token, password } = asked
-    const sealed = await raw('/v1/servers/join', {
-      method: 'POST',
-      headers: { 'content-type': 'application/json' },
-      body: Buffer.from(JSON.stringify({ name, token, password, urls: ['https://192.0.2.1:9345'] })),
-    })
-    assert.equal(sealed.status, 200)
-    check('SealedAnswer', sealed.body)
+    const joining = createSupervisorClient({ url, anchors, identity: readIdentity(makeIdentityPem()) })
+    const request = { name, token, password, urls: ['https://192.0.2.1:9345'] }
+    check('SealedAnswer', JSON.stringify(await joining.call('POST', '/v1/servers/join', { body: request })))
+    joining.close()
   })
 })

@@ -7,14 +7,14 @@ import { digestOf, layerOf, nameOf, type Script, startWorld, storeImage } from '
 const startCredentials = (script: Script, imports = true) => startWorld(script, { imports })
 
 describe('private: credentials', () => {
-  it('sends no request to resolve a pull, and none for an image with a grant', async () => {
+  it('sends no request to resolve a pull, and only the daily check for an image with a grant', async () => {
     await using world = await startCredentials(200)
     const { isOpen } = await world.start({ holds: ['app:1'] })
     assert.deepEqual([await isOpen(), world.state.requests], [false, []])
     await world.run(1_000)
     world.later(401).ms += 2 * 86_400_000
     await world.run(60_000)
-    assert.deepEqual([await isOpen(), world.state.requests], [true, ['app:1']])
+    assert.deepEqual([await isOpen(), world.state.requests], [true, ['app:1', 'app:1']])
   })
 
   it('keeps a grant whose holder left during the pull, until the image is removed', async () => {

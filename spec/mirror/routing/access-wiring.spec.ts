@@ -43,7 +43,11 @@ function controlWith(options: Partial<Parameters<typeof testControl>[0]> = {}) {
     tags: {
       ...uncheckedTags({ catalog, machineTags, tagRules: () => rules }),
       namespaces: {
-        authorize: async () => ({ state: 'served', digest, proof: 'confirmed', namespaces: ['shop'] }),
+        // The registry has an endpoint, so a request without an entry shows no failure there.
+        authorize: async (_, entry) =>
+          entry === undefined
+            ? { state: 'no-pod' }
+            : { state: 'served', digest, proof: 'confirmed', namespaces: ['shop'] },
       },
     },
     ...options,
@@ -59,6 +63,7 @@ for (const [title, options, more, isServed] of [
   ['a pull while spread resolves another tag', spreading('2'), { entry: 'second' }, true],
   ['a pull while spread resolves that tag', spreading('1'), { entry: 'second' }, false],
   ['a client that does not use hosts.toml', {}, {}, false],
+  ['a client without a certificate', {}, { entry: 'second', anonymous: true }, false],
   ['an excluded tag', { filter: new OfferFilter({ excluded: [/:1$/] }) }, { entry: 'second' }, false],
   [
     'a rewritten name of two repositories',
@@ -83,7 +88,7 @@ it("another registry's content comes only from peers that protect the same image
     return hasCandidates(answer) && answer.candidates.map(({ peer }) => peer.name).sort()
   }
   assert.deepEqual(await holders([registry]), ['same rules'])
-  assert.deepEqual(await holders([]), ['other rules', 'same rules'])
+  assert.deepEqual(await holders([]), ['no rules', 'other rules', 'same rules'])
 })
 
 it('a node vouches for a layer to its holder only if the pulled manifest lists it', async (t) => {
