@@ -2,7 +2,7 @@ import { maxWildcardCopies } from '../adapters/hosts-toml/wildcard-copies.ts'
 import type { TagCheckOptions } from '../adapters/upstream/tag-check.ts'
 import { offerFilter } from '../base/config/tag-policy.ts'
 import { isInCluster, type TagName } from '../base/core/cluster.ts'
-import { complete } from '../base/core/compose.ts'
+import { complete, merge } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
 import type { BlobName } from '../base/core/lookup.ts'
 import type { TagRules } from '../base/core/settings.ts'
@@ -111,7 +111,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       recheck: (name) => client.recheckTag(name),
       hasPage,
       isWithdrawn: (name, digest, result): boolean =>
-        images.withdrawalOf({ ...name, digest }) !== undefined ||
+        images.withdrawalOf(merge(name, { digest })) !== undefined ||
         ('isBlocked' in result && !outages.declarations.has(name.registry)),
       hasOtherMirror: (registry) => rules().hasEmbeddedMirror?.(registry) === true,
       clock,
