@@ -15,7 +15,7 @@ export type ServedBy = 'record' | 'fallback' | 'rule'
 
 export interface ServedPullsOptions {
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'findHolders'>
-  readonly images: Pick<OpenImages, 'accessOf'>
+  readonly images: Pick<OpenImages, 'accessOf' | 'withdrawalOf'>
   readonly health: Pick<RegistryHealth, 'resolved'>
 }
 
@@ -34,9 +34,12 @@ export class ServedPulls {
   resolved(name: TagName, digest: Digest, by: ServedBy): void {
     const { catalog, images, health } = this.#options
     if (!isInCluster(catalog, name.registry, digest)) return
+    const image = byDigest(name, digest)
+    // A working registry refuses a withdrawn image too, so its pull shows as little about the registry as that of a deleted tag.
     const isPrivate =
-      by === 'record' || images.accessOf(byDigest(name, digest), 'down').reason === 'public-during-outage'
-    const counting = health.resolved(name, { isPrivate, isFallback: isPrivate || by === 'fallback' })
+      images.withdrawalOf(image) === undefined &&
+      (by === 'record' || images.accessOf(image, 'down').reason === 'public-during-outage')
+    const counting = health.resolved(name, { isPrivate, isFallback: isPrivate || by !== 'rule' })
     const complete = () => void counting.then((count) => count?.())
     // The store reports no change for a pull of an image that the node has.
     if (this.#stored.values().some((stored) => stored === digest)) complete()

@@ -15,7 +15,7 @@ it('counts a pull once its image is stored, and no failed attempt', async () => 
   let count = 0
   const pulls = new ServedPulls({
     catalog: { ...fakeCatalog({ registries: [name.registry] }), hasLocal: () => true },
-    images: { accessOf: () => ({ isOpen: true, reason: 'public' }) },
+    images: { accessOf: () => ({ isOpen: true, reason: 'public' }), withdrawalOf: () => undefined },
     health: { resolved: async () => () => count++ },
   })
   const resolve = () => pulls.resolved(name, build, 'record')
@@ -32,3 +32,15 @@ it('counts a pull once its image is stored, and no failed attempt', async () => 
     assert.equal(count, expected)
   }
 })
+
+for (const withdrawal of [undefined, 'refused'] as const)
+  it(`a namespace's pull of ${withdrawal ? 'a refused public image is no' : 'a private image is a'} sign of an outage`, () => {
+    const reported: object[] = []
+    const pulls = new ServedPulls({
+      catalog: { ...fakeCatalog({ registries: [name.registry] }), hasLocal: () => true },
+      images: { accessOf: () => ({ isOpen: false, reason: 'private' }), withdrawalOf: () => withdrawal },
+      health: { resolved: async (_, pull) => void reported.push(pull) },
+    })
+    pulls.resolved(name, build, 'record')
+    assert.deepEqual(reported, [{ isPrivate: withdrawal === undefined, isFallback: true }])
+  })
