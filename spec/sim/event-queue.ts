@@ -24,6 +24,11 @@ export class EventQueue<Owner> {
     return this.#size
   }
 
+  /** In no particular order. */
+  entries(): Entry<Owner>[] {
+    return [this.#near, ...this.#far.values()].flat()
+  }
+
   /** Virtual time of the next entry, or undefined if the queue is empty. */
   nextMs(): number | undefined {
     if (this.#near.length === 0) this.#open()

@@ -16,8 +16,13 @@ export class VirtualTime {
   /** The process of the running event. Its timers and promise continuations belong to the same one. */
   #current: Process | undefined
 
+  /** Whether no event will run any more. A killed process leaves its timers in the queue. */
   get isIdle(): boolean {
-    return this.#events.size === this.#cancelled.size
+    return this.#events
+      .entries()
+      .every(
+        ({ atMs, run, owner }) => this.#cancelled.has(run) || !Number.isFinite(owner?.runsAt(atMs) ?? atMs),
+      )
   }
 
   /** Without a process, nothing delays the event. */
