@@ -183,12 +183,17 @@ describe('kept copies after an upgrade from 0.9.0', {
     }
     await Promise.all(lab.nodes.map((node) => starlingOn(node, 'remove', '--all-builds', name)))
     for (const node of lab.nodes) for (const image of builds) await untilAbsent(node, image)
-    await eventually(async () => !(await hasProblem(first, 'IMAGE_WITHDRAWN')), waiting)
+    // The registry refuses the repository's other tag too, so the report remains for that one.
+    await eventually(async () => {
+      const { problemDetails } = await first.starling.ops<StatusView>('status')
+      return !problemDetails.some(({ code, message }) => code === 'IMAGE_WITHDRAWN' && message.includes(name))
+    }, waiting)
     await waitKept(first.starling, other, 2)
     await Promise.all(
       lab.nodes.map((node) => starlingOn(node, 'remove', '--all-builds', nameOf('open/withdrawn'))),
     )
     await waitKept(first.starling, other, 0)
+    await eventually(async () => !(await hasProblem(first, 'IMAGE_WITHDRAWN')), waiting)
     assert.ok(!(await hasProblem(first, 'LAST_COPY_LOST')))
   })
 

@@ -148,7 +148,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
         .matchAll(/ctr -n k8s\.io (.+)/g))
         await first.containerd.ctr(...command.trim().replace('image.tar', archive).split(' '))
       await shows(second, name, 'public-import')
-      await pull(second, name)
+      await pullWithRetry(second, name)
     }
   })
 

@@ -14,6 +14,7 @@ import {
 } from '../../../integration/private-lab.ts'
 import { mountDisk } from '../../../robustness/disk.ts'
 import { containerdReleases } from '../../../support/containerd-release.ts'
+import { elapse } from '../../../support/elapse.ts'
 import { eventually } from '../../../support/eventually.ts'
 import { tempFolder } from '../../../support/temp-folder.ts'
 import { pullSecret } from '../../../support/upstream-registry.ts'
@@ -123,6 +124,7 @@ export async function startRealWorld(mode: Mode, bin?: string, settings = {}) {
         () => collectGarbage(node).then(() => false),
       )
     },
+    backOff: () => elapse(10_000, "the kubelet's back-off"),
     downloads: () =>
       lab.upstream
         .requests()

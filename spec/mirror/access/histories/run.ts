@@ -54,6 +54,8 @@ export interface World {
   setRegistry(state: RegistryState): void
   /** Resolves to whether the pull has succeeded. */
   pull(node: number, target: Target, isByDigest: boolean, credentials: Credentials): Promise<boolean>
+  /** Waits as the kubelet does after a failed pull. The simulation has no such attempts. */
+  backOff?(): Promise<void>
   /** The digests that the registry has sent since the last pull began. */
   downloads(): readonly string[]
   import(node: number, target: Target): Promise<void>
@@ -222,7 +224,10 @@ class History {
     const isDown = model.state === 'failing' || model.state === 'unreachable'
     const isPromised = isDown && listed?.withoutRegistry?.pullable && (step.isByDigest || listed.tag !== '')
     const isAuthorized = model.isAuthorized(step, step.credentials)
-    if (!(await world.pull(step.node, target, step.isByDigest, step.credentials))) {
+    const pull = () => world.pull(step.node, target, step.isByDigest, step.credentials)
+    // Another tool's import does not outrank the registry, so its tag is served only after the registry has refused all credentials.
+    const mayRetry = world.backOff && !isAuthorized && !step.isByDigest && model.mustServe(step, false)
+    if (!((await pull()) || (mayRetry && (await world.backOff?.().then(pull))))) {
       if (isAuthorized || model.mustServe(step, step.isByDigest)) return 'failed-pull'
       return isPromised ? 'false-prediction' : this.settle()
     }
