@@ -101,7 +101,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
         if (publicBy !== 'import') withdrawn.decided(name, decision, publicBy === 'served')
         replaced.decided(name, decision)
       },
-      acceptsOldBuild: (name) => replaced.isAccepted(name),
+      acceptsOldBuild: async (name) => outages.declarations.has(name.registry) || replaced.isAccepted(name),
       builds,
       notes,
       pulls,

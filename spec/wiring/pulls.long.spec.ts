@@ -306,6 +306,14 @@ it('a build that the registry has replaced, but does not serve, goes only to a p
   assert.equal(await pullWith('IfNotPresent'), 'peers')
   await becomes(() => b.problems().includes('OLD_BUILD_SERVED'), true)
   b.containerd.remove(old.name)
+  assert.deepEqual([await pullWith('Always'), await pullWith('Always')], ['failed', 'failed'])
+  await b.run('outage', registry.host, '--for=1h')
+  try {
+    assert.equal(await pullWith('Always'), 'peers', 'in a declared outage')
+  } finally {
+    await b.run('outage', registry.host, '--end')
+  }
+  b.containerd.remove(old.name)
 })
 
 it('a pull that neither the cluster nor the registry can serve is reported', async () => {

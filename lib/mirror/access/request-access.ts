@@ -59,14 +59,27 @@ export class RequestAccess {
     hasJustRefused = false,
   ): Promise<string | undefined> {
     const { target, fromPeer, fromStarling = false, head = false, anonymous = false } = query
-    const asksFirst = !fromPeer && !fromStarling && (head || target.kind === 'tag')
-    if (!(asksFirst || anonymous)) return undefined
     if (!this.guards(registry)) return undefined
-    if (await this.#isOpen(registry, query, builds, hasJustRefused)) return undefined
+    const isPull = !fromPeer && !fromStarling
+    const asksFirst = isPull && (head || target.kind === 'tag')
     const name = `${registry}/${target.repository}`
+    if (!(asksFirst || anonymous))
+      return isPull && this.#isBlocked(registry, query)
+        ? `${registry} blocks this image of ${name}`
+        : undefined
+    if (await this.#isOpen(registry, query, builds, hasJustRefused)) return undefined
     return asksFirst
       ? `${name} may be private, so ${registry} must authorize the pull`
       : `${name} is private, and the client presented no certificate`
+  }
+
+  /** Containerd can resolve a manifest's digest through the registry's blobs, to which a block may not apply. */
+  #isBlocked(registry: string, { target }: LookupQuery): boolean {
+    const { images, originalsOf } = this.#options
+    if (target.kind !== 'digest') return false
+    return originalsOf(registry, target.repository).some(
+      (repository) => images.accessOf(byDigest({ registry, repository }, target.digest)).reason === 'blocked',
+    )
   }
 
   async #isOpen(

@@ -34,7 +34,7 @@ export interface TagResolverOptions {
   readonly recheck?: (name: TagName) => Promise<TagCheck>
   /** Whether neither a node nor the registry serves a part to Starling now. Never rejects. */
   readonly isUnavailable: (part: RequestedPart) => Promise<boolean>
-  /** Whether the pulling pod is known to accept a build that the registry has replaced. Never rejects. */
+  /** See `TagFacts.acceptsOldBuild`. Never rejects. */
   readonly acceptsOldBuild?: (name: TagName) => Promise<boolean>
   /** Whether containerd has received the page that a check has found. */
   readonly hasPage?: (registry: string, check: TagCheck) => boolean

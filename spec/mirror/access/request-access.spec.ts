@@ -10,6 +10,7 @@ import { fakeDigest } from '../../support/fake-cluster.ts'
 
 const [registry, repository] = ['r.test', 'team/app']
 const [build, openBuild, layer] = [fakeDigest('build'), fakeDigest('open'), fakeDigest('layer')]
+const blocked = fakeDigest('blocked')
 const config = { mediaType: 'application/json', digest: fakeDigest('config'), size: 1 }
 const layers = [{ mediaType: 'application/vnd.oci.image.layer.v1.tar', digest: layer, size: 1 }]
 const manifest = Buffer.from(
@@ -44,7 +45,10 @@ function accessWith(options: Partial<RequestAccessOptions> = {}, origin = {}) {
       isOpenToAnyClient: async () => false,
       isOpenRepository: () => false,
       accessOfName: () => ({ isOpen: false, reason: 'private' }),
-      accessOf: ({ digest }) => ({ isOpen: digest === openBuild, reason: 'public' }),
+      accessOf: ({ digest }) => ({
+        isOpen: digest === openBuild,
+        reason: digest === blocked ? 'blocked' : 'public',
+      }),
     },
     originalsOf: (_, asked) => [asked],
     isImport: () => false,
@@ -66,6 +70,10 @@ describe('a request', () => {
     ['that resolves a private digest', false, { ...byDigest(build), head: true }],
     ['that resolves an open digest', true, { ...byDigest(openBuild), head: true }],
     ['that downloads by digest', true, byDigest(build)],
+    ['that downloads a blocked manifest', false, byDigest(blocked)],
+    ['that downloads it at the second entry', false, { ...byDigest(blocked), entry: 'second' }],
+    ['that downloads it for a peer', true, { ...byDigest(blocked), fromPeer: true }],
+    ['that downloads it for a command', true, { ...byDigest(blocked), fromStarling: true }],
     ['from a peer', true, { fromPeer: true }],
     ["from the node's own command", true, { fromStarling: true }],
     [

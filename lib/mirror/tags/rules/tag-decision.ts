@@ -22,7 +22,7 @@ export interface TagFacts {
   readonly check?: TagCheck | undefined
   /** The last pull could not download the registry's build, and Starling cannot either. */
   readonly hasDownloadFailed?: boolean
-  /** The pulling pod is known to have a policy other than `Always`. */
+  /** The pulling pod is known to have a policy other than `Always`, or an outage is declared. */
   readonly acceptsOldBuild?: boolean
   /** The registry sends a page in place of the manifest, and containerd has received it too. It never reaches the second entry. */
   readonly hasPage?: boolean
