@@ -57,7 +57,8 @@ describe('starling export, while a registry that requires credentials is down', 
         nodes: 2,
         cri: true,
         registryKind: 'token',
-        configure: (config) => ({ ...config, private: 'credentials', resolveTags: 'current' }),
+        // The nodes stand for Kubernetes nodes, although they have no kubelet.
+        configure: (config) => ({ ...config, public: { duringOutage: false } }),
       }),
     )
     await lab.push('team/secret:latest', index)

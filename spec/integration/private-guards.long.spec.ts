@@ -127,7 +127,8 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         stranger[Symbol.dispose]()
         assert.equal((await world.explain(second, name)).outcome, 'credentials-required')
         assert.equal(await world.starts(second, name, shop), true)
-        assert.equal(await pulls(host, name), true)
+        // A host's client may have its own way to a registry that has never responded, so the failure proves no outage there.
+        assert.equal(await pulls(host, name), false)
       })
   })
 

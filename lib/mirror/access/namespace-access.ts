@@ -94,7 +94,7 @@ export class NamespaceAccess {
     return images.accessOf(image, 'down', {
       ...(listPods ? { podRecords: [records.hasRun(image)] } : { hasNoKubelet: standalone.wasFound() }),
       isOutageProven: hasNoEndpoint(image.registry),
-      failsForContainerd: true,
+      failsForContainerd: listPods !== undefined,
     })
   }
 
@@ -128,27 +128,33 @@ export class NamespaceAccess {
     return listPods ? this.#decideForPods(name, entry, isPull) : this.#decideForHost(name, entry, isPull)
   }
 
-  /** Every client of such a host is root, who can read any image of the cluster anyway. */
+  /**
+   * Every client of such a host is root, who can read any image of the cluster anyway. A registry that has never responded does not
+   * count as down here, because a client may still reach it after the second entry, as `ctr --plain-http` does.
+   */
   async #decideForHost(
     name: PulledName,
     entry: MirrorEntry | undefined,
     isPull: boolean,
   ): Promise<NamespaceDecision> {
-    const { images, standalone, isDeclared } = this.#options
+    const { images, standalone, silence, isDeclared } = this.#options
     const [any] = standalone.held(name)
     if (any === undefined || !(await standalone.check())) return noPod
     const held = { digest: any, ...name }
     const early =
       entry === 'second' && isDeclared(name.registry) ? 'declared' : await this.#earlyProof(held, entry)
-    // A host that cannot be probed, as with Docker, has no pod from which a wrong guess would have to hide the image.
-    const outage = early ?? (entry === 'second' ? await this.#confirm(held, isPull, true) : undefined)
+    const isDown = early === undefined && entry === 'second' && (await silence.isDown(held, isPull))
+    const outage = isDown ? 'confirmed' : early
     const isRefused = (digest: Digest) => images.withdrawalOf({ ...name, digest }) === 'refused'
     if (outage === undefined && !(entry === 'second' && standalone.held(name).some(isRefused))) return noPod
     // A kubelet may have started during the wait for the proof.
     const [digest, hasNoKubelet] = await Promise.all([standalone.choose(name), standalone.check()])
     if (digest === undefined || (outage === undefined && !isRefused(digest))) return noPod
     const proof = outage ?? 'refused'
-    return images.accessOf({ digest, ...name }, 'down', { hasNoKubelet, ...factsOf(proof) }).isOpen
+    return images.accessOf({ digest, ...name }, 'down', {
+      hasNoKubelet,
+      isOutageProven: proof !== 'confirmed',
+    }).isOpen
       ? { state: 'served', digest, proof, namespaces: [] }
       : noPod
   }
@@ -163,12 +169,11 @@ export class NamespaceAccess {
   /**
    * If a registry has never responded to Starling, only containerd may have a route to it, and may just have been refused. A probe
    * tells that from an air gap.
-   * @param ifUnprobed the result of a probe that is impossible
    */
-  async #confirm(image: HeldImage, isPull: boolean, ifUnprobed = false): Promise<'confirmed' | undefined> {
+  async #confirm(image: HeldImage, isPull: boolean): Promise<'confirmed' | undefined> {
     const { silence, hasNeverResponded, failsForContainerd } = this.#options
     if (!(await silence.isDown(image, isPull))) return undefined
-    const isDown = !hasNeverResponded(image.registry) || ((await failsForContainerd(image)) ?? ifUnprobed)
+    const isDown = !hasNeverResponded(image.registry) || (await failsForContainerd(image))
     return isDown ? 'confirmed' : undefined
   }
 
