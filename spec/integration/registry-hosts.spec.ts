@@ -189,7 +189,19 @@ describe('a node that checks whether images are public', { skip: skipLab }, () =
 
   it('contacts no host, resolves no tag and reports the cause if it cannot see hosts.toml', async () => {
     const { starling, containerd } = lab.node(1)
-    const name = `${registry}/team/app:1`
+    // No endpoint has served this image to Starling, so it has no grant.
+    const name = `${registry}/team/unchecked:1`
+    const unchecked = await buildImage({ seed: 'unchecked', layers: [{ sizeBytes: 1000 }] })
+    const asksLogin: Script = (request, answer) => {
+      if (/^containerd/.test(answer.response.req.headers['user-agent'] ?? ''))
+        return onlyTeam(request, answer)
+      answer.response.writeHead(401).end()
+      return true
+    }
+    await using endpoint = await startScriptedRegistry('endpoint', unchecked, [], asksLogin)
+    const holders = await readFile(hostsFile(0), 'utf8')
+    await writeFile(hostsFile(0), holders.replace(/^server = .*$/m, `server = "${endpoint.url}"`))
+    await lab.node(0).containerd.pull(name)
     await waitHolders(starling, name, ['node-1'])
     const elsewhere = join(starling.dir, 'elsewhere')
     const original = await readFile(hostsFile(1), 'utf8')
@@ -205,6 +217,7 @@ describe('a node that checks whether images are public', { skip: skipLab }, () =
     assert.deepEqual([lab.proxy.asked, await isReported()], [[], true])
     await writeFile(hostsFile(1), original)
     await eventually(async () => !(await isReported()))
+    await writeFile(hostsFile(0), holders)
   })
 
   it("serves a lazy snapshotter's reads of a public layer after its HEAD request", async () => {
@@ -221,22 +234,24 @@ describe('a node that checks whether images are public', { skip: skipLab }, () =
     }
   })
 
-  it('refuses an image that its endpoint now hides, although the default endpoint is unreachable', async () => {
-    let isHidden = false
+  it('serves a public image that its endpoint has deleted, while the default endpoint is unreachable', async () => {
+    let isDeleted = false
     await using endpoint = await startScriptedRegistry('endpoint', image, [], (request, answer) => {
-      if (isHidden)
+      if (isDeleted)
         answer.response.writeHead(404, { 'docker-distribution-api-version': 'registry/2.0' }).end()
-      return isHidden || onlyTeam(request, answer)
+      return isDeleted || onlyTeam(request, answer)
     })
     for (const user of [starlingProxyUser, 'node-1', 'node-2']) lab.proxy.refuse(user)
     for (const index of [0, 1]) await appendFile(hostsFile(index), `\n[host."${endpoint.url}"]\n`)
-    const name = `${registry}/team/hidden:1`
+    const name = `${registry}/team/deleted:1`
     await lab.node(0).containerd.pull(name)
     await waitHolders(lab.node(1).starling, name, ['node-1'])
-    isHidden = true
-    await assert.rejects(lab.node(1).containerd.pull(name))
-    const images = await lab.node(1).starling.ops<ImageView[]>('images')
-    assert.equal(images.find(({ reference }) => reference === name)?.withoutRegistry?.reason, 'private')
+    await eventually(async () => {
+      const images = await lab.node(1).starling.ops<ImageView[]>('images')
+      return images.find(({ reference }) => reference === name)?.withoutRegistry?.reason === 'public'
+    })
+    isDeleted = true
+    await lab.node(1).containerd.pull(name)
   })
 })
 
