@@ -13,8 +13,8 @@ import { defaultModes } from '../support/installed.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { registry, startLab } from './containerd-lab.ts'
-import { outlook, sees } from './private-auto-nodes.ts'
 import { pull, startTokenRegistry } from './private-lab.ts'
+import { outlook, sees } from './private-nodes.ts'
 
 export const bootPort = 5005
 export const waiting = { timeoutMs: 60_000, intervalMs: 100 }

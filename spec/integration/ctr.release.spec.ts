@@ -4,7 +4,7 @@ import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { skipWithout } from '../support/requirements.ts'
 import { assertPlainCtr, registries, startHostsLab } from './docker-lab.ts'
-import { outlook, reports } from './private-auto-nodes.ts'
+import { outlook, reports } from './private-nodes.ts'
 
 const skip = skipWithout('containerd', 'ctr', 'docker-registry') || skipWithoutNamespaces()
 

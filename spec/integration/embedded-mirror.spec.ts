@@ -20,8 +20,8 @@ import { buildImage, type TestImage } from '../support/oci-image.ts'
 import { runToEnd } from '../support/processes.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, madeUp, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
-import { imageOf, outlook } from './private-auto-nodes.ts'
 import { type PasswordRegistry, pull, startTokenRegistry } from './private-lab.ts'
+import { imageOf, outlook } from './private-nodes.ts'
 
 const waits = { timeoutMs: 60_000, intervalMs: 200 }
 

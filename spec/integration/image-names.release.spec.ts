@@ -9,7 +9,7 @@ import { restoreFiles } from '../support/recorded-files.ts'
 import { recordedCluster, restoreNode, skipRecordedImages } from '../support/recorded-nodes.ts'
 import { type LabNode, skipLab, waitHolders } from './containerd-lab.ts'
 import { type ImportLab, listImports, nameOf, pull, startImportLab } from './import-lab.ts'
-import { run } from './private-auto-nodes.ts'
+import { run } from './private-nodes.ts'
 
 const waiting = { timeoutMs: 60_000, intervalMs: 250 }
 const hosts = [

@@ -11,8 +11,8 @@ import { starlingSource } from '../support/starling-program.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { registry, skipLab, waitHolders } from './containerd-lab.ts'
 import { runBriefly, startKeepLab, waitKept } from './keep-lab.ts'
-import { reports } from './private-auto-nodes.ts'
 import { pull } from './private-lab.ts'
+import { reports } from './private-nodes.ts'
 
 const freezer = '/sys/fs/cgroup/freezer'
 const waiting = { timeoutMs: 150_000, intervalMs: 1_000 }

@@ -11,7 +11,7 @@ import { skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { blobFile } from './containerd-lab.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
-import { reports } from './private-auto-nodes.ts'
+import { reports } from './private-nodes.ts'
 import { waiting } from './silence-lab.ts'
 import { hangs, isStarling, type SilentSites, startSilentSites } from './silent-sites.ts'
 

@@ -19,7 +19,6 @@ import { runOrFail } from '../support/processes.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { digestOnDisk, ingestedBytes, type LabNode, madeUp, registry, skipLab } from './containerd-lab.ts'
-import { imageOf, outlook, reports, sees } from './private-auto-nodes.ts'
 import {
   pull,
   pullWithRetry,
@@ -28,6 +27,7 @@ import {
   startFailingRegistry,
   startTokenRegistry,
 } from './private-lab.ts'
+import { imageOf, outlook, reports, sees } from './private-nodes.ts'
 import { shows, startDownload } from './private-steps.ts'
 
 describe('access to private images with real containerd', { skip: skipLab }, () => {

@@ -9,6 +9,14 @@ import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, madeUp, registry, skipLab, startLab, wrongBlobs } from './containerd-lab.ts'
 import {
+  type PasswordRegistry,
+  pull,
+  setPrivate,
+  startFailingRegistry,
+  startLoginProxy,
+  startTokenRegistry,
+} from './private-lab.ts'
+import {
   evidenceFile,
   gauge,
   hasVerdict,
@@ -19,15 +27,7 @@ import {
   run,
   sees,
   setPublic,
-} from './private-auto-nodes.ts'
-import {
-  type PasswordRegistry,
-  pull,
-  setPrivate,
-  startFailingRegistry,
-  startLoginProxy,
-  startTokenRegistry,
-} from './private-lab.ts'
+} from './private-nodes.ts'
 
 const releases = skipLab === false ? (await containerdReleases()).filter(({ skip }) => skip === false) : []
 const starlingProxyUser = 'starling'

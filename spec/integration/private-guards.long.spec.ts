@@ -12,7 +12,6 @@ import { digestOnDisk, type LabNode, registry } from './containerd-lab.ts'
 import { fillTo, runBriefly, waitKept } from './keep-lab.ts'
 import { type RepositoryRules, secrets } from './login-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
-import { reports, sees } from './private-auto-nodes.ts'
 import {
   type GuardsLab,
   goneRegistry,
@@ -21,6 +20,7 @@ import {
   privateRules,
   startGuardsLab,
 } from './private-guards-lab.ts'
+import { reports, sees } from './private-nodes.ts'
 import { shows } from './private-steps.ts'
 
 describe('private images beside a containerd without Starling', { skip: skipPrefetch }, () => {

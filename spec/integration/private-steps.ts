@@ -3,8 +3,8 @@ import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { ingestedBytes, type Lab, type LabNode, registry } from './containerd-lab.ts'
-import { outlook } from './private-auto-nodes.ts'
 import { pull } from './private-lab.ts'
+import { outlook } from './private-nodes.ts'
 
 /** Waits until a node lists an image with this reason for its access. */
 export const shows = (node: LabNode, name: string, reason: string) =>

@@ -17,8 +17,8 @@ import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
-import { imageOf, outlook, sees } from './private-auto-nodes.ts'
 import { type PasswordRegistry, setPrivate, startTokenRegistry } from './private-lab.ts'
+import { imageOf, outlook, sees } from './private-nodes.ts'
 
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 const backOff = () => elapse(10_000, "the kubelet's back-off")

@@ -8,7 +8,7 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
-import { outlook } from './private-auto-nodes.ts'
+import { outlook } from './private-nodes.ts'
 import { startSilenceLab, waiting } from './silence-lab.ts'
 
 // The lab's registries then send the reason phrase of nginx.

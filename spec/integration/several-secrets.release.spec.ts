@@ -9,8 +9,8 @@ import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
 import { type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { type LoginRegistry, type RepositoryRules, secrets, startLoginRegistry } from './login-registry.ts'
-import { imageOf, outlook } from './private-auto-nodes.ts'
 import { setPrivate } from './private-lab.ts'
+import { imageOf, outlook } from './private-nodes.ts'
 
 const { valid, expired, foreign } = secrets
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }

@@ -11,7 +11,7 @@ import { measure } from '../support/limits.ts'
 import { releasedBin } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import type { LabNode } from './containerd-lab.ts'
-import { outlook } from './private-auto-nodes.ts'
+import { outlook } from './private-nodes.ts'
 import { type EndpointOptions, startSilenceLab, waiting } from './silence-lab.ts'
 
 export const hangs = () => new Promise<never>(() => {})

@@ -8,7 +8,7 @@ import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { registry } from './containerd-lab.ts'
 import { waiting } from './keep-lab.ts'
 import { type PrefetchLab, skipPrefetch, startPrefetchLab } from './prefetch-lab.ts'
-import { outlook } from './private-auto-nodes.ts'
+import { outlook } from './private-nodes.ts'
 
 const [open, closed] = ['anonymous/web:1', 'team/shop:1']
 const nameOf = (target: string) => `${registry}/${target}`

@@ -9,8 +9,8 @@ import { type LabNode, registry } from './containerd-lab.ts'
 import { waitKept } from './keep-lab.ts'
 import { secrets } from './login-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
-import { reports } from './private-auto-nodes.ts'
 import { type GuardsLab, isPulled, startGuardsLab } from './private-guards-lab.ts'
+import { reports } from './private-nodes.ts'
 import { shows } from './private-steps.ts'
 
 const openRules = { scheme: 'Bearer', admits: 'anyone', refusal: 401 } as const
