@@ -20,20 +20,30 @@ export interface DatagramTransport {
   available(): boolean
 }
 
-/** Wraps a transport, so that `observe` sees the sender of each datagram before the listener does. */
-export function observeSenders(
+/** Wraps a transport, so that its listeners get only the datagrams whose sender `admits` accepts. */
+export function filterSenders(
   datagrams: DatagramTransport,
-  observe: (from: PeerId, replyTo: Endpoint) => void,
+  admits: (from: PeerId, replyTo: Endpoint) => boolean,
 ): DatagramTransport {
   return {
     send: (to, body, recipient) => datagrams.send(to, body, recipient),
     available: () => datagrams.available(),
     onDatagram: (listener) =>
       datagrams.onDatagram((from, body, replyTo) => {
-        observe(from, replyTo)
-        listener(from, body, replyTo)
+        if (admits(from, replyTo)) listener(from, body, replyTo)
       }),
   }
+}
+
+/** Wraps a transport, so that `observe` sees the sender of each datagram before the listener does. */
+export function observeSenders(
+  datagrams: DatagramTransport,
+  observe: (from: PeerId, replyTo: Endpoint) => void,
+): DatagramTransport {
+  return filterSenders(datagrams, (from, replyTo) => {
+    observe(from, replyTo)
+    return true
+  })
 }
 
 /** The protocols of `PeerRpc`, one libp2p protocol each. */

@@ -5,6 +5,7 @@ import type { MembershipService } from '../../base/core/cluster.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import {
   type DatagramTransport,
+  filterSenders,
   type PeerRpc,
   type RpcProtocol,
   rpcProtocols,
@@ -51,12 +52,5 @@ export function dropOutdatedDatagrams(
   datagrams: DatagramTransport,
   members: () => Members,
 ): DatagramTransport {
-  return {
-    send: (to, body, recipient) => datagrams.send(to, body, recipient),
-    available: () => datagrams.available(),
-    onDatagram: (listener) =>
-      datagrams.onDatagram((from, body, replyTo) => {
-        if (!members().isOutdated(from)) listener(from, body, replyTo)
-      }),
-  }
+  return filterSenders(datagrams, (from) => !members().isOutdated(from))
 }
