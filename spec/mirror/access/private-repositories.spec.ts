@@ -103,7 +103,7 @@ it('an image that still awaits its verdict counts after a restart', async (t) =>
   const { start, verdicts } = await setUp(t)
   const node = await start([stored('1')])
   assert.equal(await node.isPrivate(), false)
-  const restarted = await start([stored('1')])
+  const restarted = await start()
   verdicts.set(fakeDigest('1'), refused)
   assert.equal(await restarted.isPrivate(), true)
 })
