@@ -308,11 +308,7 @@ it('a build that the registry has replaced, but does not serve, goes only to a p
   b.containerd.remove(old.name)
   assert.deepEqual([await pullWith('Always'), await pullWith('Always')], ['failed', 'failed'])
   await b.run('outage', registry.host, '--for=1h')
-  try {
-    assert.equal(await pullWith('Always'), 'peers', 'in a declared outage')
-  } finally {
-    await b.run('outage', registry.host, '--end')
-  }
+  assert.equal(await pullWith('Always').finally(() => b.run('outage', registry.host, '--end')), 'peers')
   b.containerd.remove(old.name)
 })
 
