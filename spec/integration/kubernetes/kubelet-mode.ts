@@ -122,7 +122,7 @@ export function kubeletModeTests(getCluster: () => KubeCluster, registryImage: s
         '-l',
         'app.kubernetes.io/name=starling',
         '-o=jsonpath={..containerID}',
-      )
+      ).then((ids) => ids.split(' ').sort().join(' '))
     const [containers, old] = [await restarts(), await copyOn(machines()[0])]
     await whilePulling(machines()[1], peerImage, async () => {
       await requestCertificates()

@@ -127,7 +127,11 @@ export const furtherRules: readonly Rule[] = [
     { keys: byNamespace, ...withdrawn(403), ...retry },
     { ...closed, secondEntry: byTag },
   ],
-  ['that its registry has blocked since', { keys: byNamespace, ...withdrawn(412), ...retry }, closed],
+  [
+    'that its registry has blocked since',
+    { keys: byNamespace, ...withdrawn(412), ...retry },
+    { ...closed, containerd: ['GET layer'], newNode: ['GET layer'] },
+  ],
   [
     'that its registry has deleted since',
     { keys: credentials(), ...withdrawn(404), ...retry },
@@ -191,7 +195,11 @@ export function testRule([title, situation, expected]: Rule): void {
       let mirror = mirrors.use(await nodes.startMirror(node))
       for (const cache of ['cold', 'warm']) {
         for (const request of cache === 'warm' ? downloads : [])
-          assert.ok(await isServed(mirror, containerd, request), request)
+          assert.equal(
+            await isServed(mirror, containerd, request),
+            expected.containerd?.includes(request) ?? true,
+            request,
+          )
         const served: Record<string, Request[]> = {}
         for (const name of Object.keys(expected) as (keyof typeof clients)[]) {
           served[name] = []
