@@ -73,7 +73,7 @@ for (const release of skipLab === false ? await testedReleases() : []) {
 
     it('in random histories', () =>
       fc.assert(
-        fc.asyncProperty(history, (steps) => histories.play(steps, compare)),
+        fc.property(history, (steps) => histories.play(steps, compare)),
         { numRuns, endOnFailure: true },
       ))
   })

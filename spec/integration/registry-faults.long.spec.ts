@@ -58,7 +58,9 @@ function compareAll(cases: readonly FaultCase[], release?: ContainerdRelease): v
     })
 }
 
-const drawn = fc.sample(fc.shuffledSubarray([...allCases], { minLength: 6, maxLength: 6 }), 1).flat()
+const drawn = (
+  await fc.sample(fc.shuffledSubarray([...allCases], { minLength: 6, maxLength: 6 }), { numRuns: 1 })
+).flat()
 
 for (const release of skip ? [undefined] : await testedReleases())
   describe(

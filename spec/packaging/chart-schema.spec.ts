@@ -70,7 +70,7 @@ describe("the chart's values schema", () => {
       assert.equal(chartAccepts(config), nodeAccepts(config), JSON.stringify(config))
   })
 
-  it('agrees with the node on every private entry and on the range of durations', () => {
+  it('agrees with the node on every private entry and on the range of durations', async () => {
     const entry = joined(
       'a',
       'B',
@@ -98,16 +98,16 @@ describe("the chart's values schema", () => {
     )
     const agree = (one: object) => chartAccepts(one) === nodeAccepts(one)
     // The node compiles its schema again whenever the keys change.
-    const sorted = fc
-      .sample(config, runs)
-      .sort((a, b) => String(Object.keys(a)).localeCompare(String(Object.keys(b))))
+    const sorted = (await fc.sample(config, runs)).sort((a, b) =>
+      String(Object.keys(a)).localeCompare(String(Object.keys(b))),
+    )
     assert.deepEqual(
       sorted.filter((one) => !agree(one)),
       [],
     )
   })
 
-  it('never rejects a text that the node accepts', () => {
+  it('never rejects a text that the node accepts', async () => {
     const text = joined(
       'a',
       'Z',
@@ -129,7 +129,7 @@ describe("the chart's values schema", () => {
     )
     for (const name of Object.keys(textFormats) as TextFormatName[]) {
       const isAccepted = (value: string) => ajv.validate(`values#/definitions/${name}`, value)
-      fc.assert(
+      await fc.assert(
         fc.property(text, (value) => textFormats[name].problem(value) !== undefined || isAccepted(value)),
         runs,
       )

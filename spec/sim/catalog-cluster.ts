@@ -183,7 +183,7 @@ export class CatalogCluster {
 
   /** Advances virtual time, letting promises settle every few milliseconds. */
   async run(durationMs: number): Promise<void> {
-    for (const endMs = this.#nowMs + durationMs; this.#nowMs < endMs; ) {
+    for (const endMs = this.#nowMs + durationMs; this.#nowMs < endMs;) {
       this.#nowMs += stepMs
       this.kernel.run(this.#nowMs)
       await turn()

@@ -86,7 +86,7 @@ async function play(cluster: CatalogCluster, stores: Stores, step: Step): Promis
 describe('any scenario', () => {
   it('converges on correct catalogs without ever accepting unannounced content', async () => {
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.integer({ min: 0, max: 2 ** 31 }),
         fc.array(anyStep, { minLength: 10, maxLength: 40 }),
         async (seed, steps) => {

@@ -55,14 +55,14 @@ test('the model deadlocks if requests are never requeued', async () => {
 })
 
 test(`waits never form a cycle, for any number of layers and download slots (seed ${seed})`, async () => {
-  const property = fc.asyncProperty(rollouts, async (options) => {
+  const property = fc.property(rollouts, async (options) => {
     assert.equal((await finish(start(options))).deadlockedMs, 0)
   })
   await fc.assert(property, { seed, numRuns, endOnFailure: true })
 })
 
 test(`a cycle of waits ends within the patience when a node is killed and its peers take over (seed ${seed})`, async () => {
-  const property = fc.asyncProperty(rollouts, fc.nat(1500), async (options, atMs) => {
+  const property = fc.property(rollouts, fc.nat(1500), async (options, atMs) => {
     const cluster = start(options)
     await cluster.run(atMs)
     cluster.inject(cluster.node(0), 'killed')

@@ -69,7 +69,7 @@ test('under any kills, outages and loss, every live node gets the blob and no st
     }),
     outageMs: fc.constantFrom(0, 3000, 15_000),
   })
-  const property = fc.asyncProperty(scenarios, async ({ nodes, sizeBytes, kills, outageMs, ...options }) => {
+  const property = fc.property(scenarios, async ({ nodes, sizeBytes, kills, outageMs, ...options }) => {
     const cluster = new Cluster(network(nodes, options)).start(image('a', 1, sizeBytes, options.seed))
     const alive = () => cluster.nodes.filter(({ fault }) => fault === undefined)
     for (const { afterMs, isLeader, index } of kills) {

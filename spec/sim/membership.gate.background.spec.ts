@@ -37,7 +37,7 @@ function assertConverged(cluster: SimCluster, withinMs: number): void {
 
 const noFalseDeath = (cluster: SimCluster) => assert.equal(findFalseDeath(cluster), undefined)
 
-test(`under any faults, incarnations are monotonic, queues are bounded and views converge within two minutes (seed ${seed})`, (t) => {
+test(`under any faults, incarnations are monotonic, queues are bounded and views converge within two minutes (seed ${seed})`, async (t) => {
   t.diagnostic(`repeat with STARLING_SIM_SEED=${seed}`)
   const property = fc.property(scenarios(20, 12), (scenario) => {
     const cluster = settledCluster(20, scenario.seed, scenario.hasDisk)
@@ -48,7 +48,7 @@ test(`under any faults, incarnations are monotonic, queues are bounded and views
       (observer, atMs) => (births.get(observer) ?? []).filter((birthMs) => birthMs <= atMs).length,
     )
   })
-  fc.assert(property, { seed, numRuns: runs })
+  await fc.assert(property, { seed, numRuns: runs })
 })
 
 test('TCP probes keep all members alive when every datagram is lost', () => {

@@ -5,8 +5,8 @@ import { test } from 'node:test'
 import { fc } from './fast-check.ts'
 import { projectDir } from './project.ts'
 
-test('generates the same values in every run', () => {
-  assert.deepEqual(fc.sample(fc.nat()), fc.sample(fc.nat()))
+test('generates the same values in every run', async () => {
+  assert.deepEqual(await fc.sample(fc.nat()), await fc.sample(fc.nat()))
 })
 
 test('no spec imports the unseeded package', () => {

@@ -1,5 +1,5 @@
 /** fast-check with a fixed seed, so that a commit always gets the same result. `STARLING_SIM_SEED` selects another. */
-import fc from 'fast-check'
+import * as fc from 'fast-check'
 import { simulationSeed } from '../sim/random.ts'
 
 fc.configureGlobal({ seed: simulationSeed(1) })

@@ -101,7 +101,7 @@ export async function realisticImage(spec: RealisticImageSpec): Promise<Realisti
 /** Files of 1 to 256 KiB, most of them small, that together compress to about `compressedBytes`. */
 function textFiles(directory: string, compressedBytes: number, rng: Rng): TarFile[] {
   const files: TarFile[] = []
-  for (let left = Math.ceil(compressedBytes / hexGzipRatio); left > 0; ) {
+  for (let left = Math.ceil(compressedBytes / hexGzipRatio); left > 0;) {
     const sizeBytes = Math.min(left, Math.round(512 * 256 ** rng.next()))
     const name = `${directory}/${files.length >> 6}/${files.length}.txt`
     const bytes = () =>

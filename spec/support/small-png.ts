@@ -41,7 +41,7 @@ export function smallPng(png: Buffer): Buffer {
 }
 
 function* chunksOf(png: Buffer): Generator<{ type: string; data: Buffer }> {
-  for (let offset = signature.length; offset < png.length; ) {
+  for (let offset = signature.length; offset < png.length;) {
     const end = offset + 8 + png.readUInt32BE(offset)
     yield { type: png.toString('latin1', offset + 4, offset + 8), data: png.subarray(offset + 8, end) }
     offset = end + 4

@@ -80,7 +80,7 @@ export async function readAll(
   if (handle === undefined) return undefined
   const pieces: Buffer[] = []
   try {
-    for (let offset = 0; ; ) {
+    for (let offset = 0; ;) {
       const piece = Buffer.alloc(pieceSizeBytes)
       const count = await handle.read(piece, offset)
       if (count === 0) return Buffer.concat(pieces)

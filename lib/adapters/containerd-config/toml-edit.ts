@@ -7,7 +7,7 @@ function headerOf(line: string): readonly string[] | undefined {
   if (!/^\s*\[[^[]/.test(line)) return undefined
   const keys: string[] = []
   try {
-    for (let here = parse(line) as Table; Object.keys(here).length > 0; ) {
+    for (let here = parse(line) as Table; Object.keys(here).length > 0;) {
       const [key = ''] = Object.keys(here)
       keys.push(key)
       here = table(here[key])

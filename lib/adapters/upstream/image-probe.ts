@@ -34,13 +34,7 @@ export interface ManifestName {
  * - `hosts-unknown`: Starling cannot tell which hosts containerd uses, and has contacted none.
  */
 export type AnonymousProbeResult =
-  | 'given'
-  | 'refused'
-  | 'missing'
-  | 'inconclusive'
-  | 'unknown'
-  | 'no-upstream'
-  | 'hosts-unknown'
+  'given' | 'refused' | 'missing' | 'inconclusive' | 'unknown' | 'no-upstream' | 'hosts-unknown'
 
 export interface ImageProbe {
   readonly result: AnonymousProbeResult

@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../base/core/get-or-create.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { type RateLimit, stopsLookups } from '../../base/core/rate-limit.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
@@ -75,7 +74,7 @@ export class LimitedRegistries implements Disposable {
   /** Call when the mirror leaves a name to the registry. Unless that pull fails soon, the registry has admitted it. */
   pullBegan(name: PulledRepository): void {
     if (!stopsLookups(this.of(name.registry)) || this.#pulls.size >= maxRegistries) return
-    getOrCreate(this.#pulls, keyOf(name), () =>
+    this.#pulls.getOrInsertComputed(keyOf(name), () =>
       setTimeout(() => this.pullProceeds(name), retryTimings.pauseMs).unref(),
     )
   }

@@ -34,7 +34,7 @@ export class ByteFeed {
   }
 
   async skip(sizeBytes: number): Promise<void> {
-    for (let left = sizeBytes; left > 0; ) {
+    for (let left = sizeBytes; left > 0;) {
       if (await this.ended()) throw new Error('unexpected end of file')
       const step = Math.min(left, this.#rest.length)
       this.#rest = this.#rest.subarray(step)

@@ -21,8 +21,7 @@ export interface TarFile {
 }
 
 export type TarEntry =
-  | TarFile
-  | { readonly type: 'link'; readonly name: string; readonly target: string; readonly offset: number }
+  TarFile | { readonly type: 'link'; readonly name: string; readonly target: string; readonly offset: number }
 
 /**
  * Yields the files and links of an archive in order, skipping directories.

@@ -104,7 +104,7 @@ export class ChunkMapBuilder {
   }
 
   update(chunk: Uint8Array): void {
-    for (let offset = 0; offset < chunk.length; ) {
+    for (let offset = 0; offset < chunk.length;) {
       const left = pieceSizeBytes - (this.#sizeBytes % pieceSizeBytes)
       const part = chunk.subarray(offset, offset + left)
       if (this.#hashesPieces) this.#piece ??= createHash('sha256')

@@ -221,8 +221,7 @@ export interface RegistryListQuery {
 }
 
 export type ListAnswer =
-  | { readonly found: true; readonly registry: string; readonly names: readonly string[] }
-  | Miss
+  { readonly found: true; readonly registry: string; readonly names: readonly string[] } | Miss
 
 /** Evidence that a peer sent corrupt data. Only this node's own observations count. */
 export interface CorruptionEvidence {
@@ -500,11 +499,4 @@ export interface RegistryControl {
  * has not been loaded.
  */
 export type WhereCode =
-  | 'here'
-  | 'peers'
-  | 'nobody'
-  | 'quarantined'
-  | 'disputed'
-  | 'not-mirrored'
-  | 'not-sharing'
-  | 'unknown-yet'
+  'here' | 'peers' | 'nobody' | 'quarantined' | 'disputed' | 'not-mirrored' | 'not-sharing' | 'unknown-yet'

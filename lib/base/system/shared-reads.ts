@@ -1,5 +1,3 @@
-import { getOrCreate } from '../core/get-or-create.ts'
-
 /** While a crowd lasts, a read begins at this interval, which is also the longest wait for one. */
 export const crowdIntervalMs = 200
 /** A few overlapping calls are no crowd. One pull alone can cause them, and they must not wait. */
@@ -26,7 +24,7 @@ export function shareReads<Args extends readonly unknown[], T>(
   const rounds = new Map<string, Round<T>>()
 
   function roundOf(key: string, args: Args): Round<T> {
-    return getOrCreate(rounds, key, () => {
+    return rounds.getOrInsertComputed(key, () => {
       const timer = setTimeout(() => {
         const next = rounds.get(key)?.next
         rounds.delete(key)

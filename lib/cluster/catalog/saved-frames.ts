@@ -76,7 +76,7 @@ function framesOf(bytes: Buffer): Uint8Array[] {
     throw damaged('checksum mismatch')
   }
   const frames: Uint8Array[] = []
-  for (let at = 0; at < end; ) {
+  for (let at = 0; at < end;) {
     const length = at + lengthBytes <= end ? body.readUInt32BE(at) : 0
     at += lengthBytes
     if (length === 0 || length > maxFrameBytes || at + length > end) throw damaged('invalid frame length')

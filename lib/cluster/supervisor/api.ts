@@ -67,8 +67,7 @@ export interface WatchChange {
 
 /** Response to a watch. `view` and `revoked` are absent if nothing has changed. */
 export type WatchAnswer =
-  | WatchChange
-  | (Omit<WatchChange, 'view' | 'revoked'> & { readonly view?: undefined })
+  WatchChange | (Omit<WatchChange, 'view' | 'revoked'> & { readonly view?: undefined })
 
 export interface ServerJoinRequest {
   readonly name: string

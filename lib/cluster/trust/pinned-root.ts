@@ -13,7 +13,7 @@ export function anchorsOf(bundlePem: string, rootHash: string): readonly string[
   if (root === undefined || !isSelfSigned(root)) return undefined
   const trusted = [root]
   const rest = new Set(certificates.filter((certificate) => certificate.ca && !isSelfSigned(certificate)))
-  for (let grew = true; grew; ) {
+  for (let grew = true; grew;) {
     grew = false
     for (const certificate of rest) {
       if (!trusted.some((issuer) => isIssuedBy(certificate, issuer))) continue

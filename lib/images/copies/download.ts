@@ -43,7 +43,7 @@ export async function* download(
   const hash = createHash('sha256')
   let { sizeBytes } = wanted
   let received = 0
-  for (let emptyResponses = 0; ; ) {
+  for (let emptyResponses = 0; ;) {
     await pieces?.before()
     // The mirror takes `bytes=0-1` for the probe of a lazy snapshotter.
     const end: number | undefined =

@@ -32,7 +32,7 @@ export async function lockImports(
   dataDir: string,
   options: { readonly signal?: AbortSignal; readonly onWait?: () => void } = {},
 ): Promise<DataDirLock> {
-  for (let notified = false; ; ) {
+  for (let notified = false; ;) {
     options.signal?.throwIfAborted()
     try {
       return await lockDataDir(importDir(dataDir))

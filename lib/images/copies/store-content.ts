@@ -28,7 +28,7 @@ export function storeContent(reader: BlobReader): PeerContent {
       if (blob === undefined) throw unavailable(digest, 'it has been deleted from this node')
       const hash = createHash('sha256')
       try {
-        for (let offset = 0; offset < blob.sizeBytes; ) {
+        for (let offset = 0; offset < blob.sizeBytes;) {
           const buffer = Buffer.allocUnsafe(Math.min(chunkBytes, blob.sizeBytes - offset))
           const chunk = buffer.subarray(0, await blob.read(buffer, offset))
           if (chunk.length === 0) break

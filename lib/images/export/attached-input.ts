@@ -14,7 +14,7 @@ const acknowledgementTimeoutMs = 600_000
 export function attachedInput(input: Readable, listBytes: number) {
   const chunks: AsyncIterator<Uint8Array> = input[Symbol.asyncIterator]()
   async function* readList() {
-    for (let leftBytes = listBytes; leftBytes > 0; ) {
+    for (let leftBytes = listBytes; leftBytes > 0;) {
       const { done, value } = await chunks.next()
       if (done) throw new Error(`it ended after ${listBytes - leftBytes} of ${listBytes} bytes`)
       yield value.subarray(0, leftBytes)

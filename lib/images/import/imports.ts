@@ -83,7 +83,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
 
   /** A corrupt blob looks complete to the store, so pinning it again would succeed without end. */
   async function confirmIntact(build: Build, signal: AbortSignal): Promise<void> {
-    for (const untilMs = clock.monotonicMs() + inventoryTimeoutMs; reconciler.isDamaged(build); ) {
+    for (const untilMs = clock.monotonicMs() + inventoryTimeoutMs; reconciler.isDamaged(build);) {
       if (clock.monotonicMs() > untilMs)
         throw new StarlingError('NOT_FOUND', `the copy of ${build.name} is damaged`)
       await delay(50, undefined, { signal })

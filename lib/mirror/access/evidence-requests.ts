@@ -1,4 +1,3 @@
-import { getOrCreate } from '../../base/core/get-or-create.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { decodeReport, type EvidenceQuery, type EvidenceReport, encodeQuery, maxBatch } from './messages.ts'
@@ -40,7 +39,13 @@ export class EvidenceRequests {
   ask(peerId: PeerId, query: EvidenceQuery): Promise<EvidenceReport> {
     const timeoutMs = query.purpose === 'recheck' ? recheckTimeoutMs : readTimeoutMs
     const key = `${peerId} ${timeoutMs}`
-    const lane = getOrCreate(this.#lanes, key, () => ({ key, peerId, timeoutMs, waiting: [], running: 0 }))
+    const lane = this.#lanes.getOrInsertComputed(key, () => ({
+      key,
+      peerId,
+      timeoutMs,
+      waiting: [],
+      running: 0,
+    }))
     const report = Promise.withResolvers<EvidenceReport>()
     lane.waiting.push({ query, report })
     if (lane.running < maxSingles || lane.waiting.length === maxBatch) this.#flush(lane)

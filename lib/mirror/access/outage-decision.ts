@@ -18,13 +18,7 @@ import type { PulledName } from './rules/pulling-pods.ts'
  * - `refused`: the image was public, and the registry now refuses the pull.
  */
 export type OutageProof =
-  | 'confirmed'
-  | 'reported'
-  | 'limited'
-  | 'page'
-  | 'declared'
-  | 'no-endpoint'
-  | 'refused'
+  'confirmed' | 'reported' | 'limited' | 'page' | 'declared' | 'no-endpoint' | 'refused'
 
 /**
  * - `served`: the pull gets `digest`. On a standalone host, `namespaces` is empty.

@@ -1,6 +1,5 @@
 import type { OutageCheck, OutageCheckMode } from '../../adapters/upstream/outage-check.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
-import { getOrCreate } from '../../base/core/get-or-create.ts'
 import { upTo } from '../../base/system/within.ts'
 import type { EvidenceReport } from './messages.ts'
 import {
@@ -73,7 +72,7 @@ export class OutageWitnesses {
 
   async #hear(image: HeldImage, checking: Promise<OutageCheck>, timeoutMs: number): Promise<Testimony> {
     const key = `${keyOf(image)} ${image.digest}`
-    const hearing = getOrCreate(this.#hearings, key, () => {
+    const hearing = this.#hearings.getOrInsertComputed(key, () => {
       const reports: WitnessReport[] = []
       const asking = this.#peers.learn(image, 'cluster', 'recheck', (report) =>
         reports.push(...viewIn(report)),

@@ -162,7 +162,7 @@ export class Downloads {
 async function isWrong(blob: GrowingBlob, digest: Digest, sizeBytes: number): Promise<boolean> {
   const hash = createHash('sha256')
   const buffer = new Uint8Array(Math.min(readSizeBytes, sizeBytes))
-  for (let offset = 0; offset < sizeBytes; ) {
+  for (let offset = 0; offset < sizeBytes;) {
     const count = await blob.read(buffer.subarray(0, Math.min(buffer.length, sizeBytes - offset)), offset)
     if (count === 0) return false
     hash.update(buffer.subarray(0, count))

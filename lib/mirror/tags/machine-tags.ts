@@ -32,8 +32,7 @@ interface Side {
  * holder has served a manifest that might suit this one.
  */
 export type MachineTag =
-  | TagLookup
-  | { readonly state: 'foreign'; readonly detail: string; readonly isUnread?: true }
+  TagLookup | { readonly state: 'foreign'; readonly detail: string; readonly isUnread?: true }
 
 export interface MachineTagOptions {
   /** Defaults to this node's platform. */

@@ -106,7 +106,7 @@ describe('configure and cleanup after a crash between any two writes', () => {
   it('converge on the same files, and cleanup restores the originals', async () => {
     const history = fc.array(fc.record({ registries: mirrored, dies }), { minLength: 1, maxLength: 3 })
     await fc.assert(
-      fc.asyncProperty(foreigners, history, dies, async (state, runs, diesInCleanup) => {
+      fc.property(foreigners, history, dies, async (state, runs, diesInCleanup) => {
         await lay(state)
         const original = await tree()
         let last: readonly string[] = []

@@ -40,9 +40,9 @@ describe('the text of hosts.toml', () => {
     })
   })
 
-  it('round-trips arbitrary paths, credentials and patterns', () => {
+  it('round-trips arbitrary paths, credentials and patterns', async () => {
     const text = fc.string({ unit: 'binary' })
-    fc.assert(
+    await fc.assert(
       fc.property(text, text, text, text, text, (ca, cert, key, authorization, pattern) => {
         const headers = { Authorization: authorization }
         const rewrites = { [pattern]: key }

@@ -88,11 +88,11 @@ describe("Docker's settings", () => {
     assert.deepEqual(await read('192.0.2.99'), { server: '', host: lab.loginEntry })
   })
 
-  it('never yield a path or an unusable range', () => {
+  it('never yield a path or an unusable range', async () => {
     const range = fc
       .tuple(fc.oneof(fc.ipV4(), fc.ipV6(), fc.constant('..')), fc.nat(200))
       .map((parts) => parts.join('/'))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(fc.oneof(fc.string(), range)), (values) => {
         const { insecureHosts, insecureRanges } = dockerSettingsOf('', values, values)
         for (const address of ['192.0.2.1', '::1']) isInRanges(address, insecureRanges)

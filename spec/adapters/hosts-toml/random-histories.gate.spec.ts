@@ -10,7 +10,7 @@ const numRuns = Number(process.env.STARLING_SIM_RUNS ?? 100)
 it('in random histories, a certs.d that Starling manages behaves like one without Starling, and equals it after cleanup', async () => {
   await using histories = await startHistories()
   await fc.assert(
-    fc.asyncProperty(history, (steps) => histories.play(steps)),
+    fc.property(history, (steps) => histories.play(steps)),
     { numRuns },
   )
 })

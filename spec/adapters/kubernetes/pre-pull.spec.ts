@@ -140,7 +140,7 @@ describe('spread --as-pods', () => {
     assert.deepEqual(pod.affinity.nodeAffinity[required].nodeSelectorTerms, expected)
   })
 
-  it('produces valid, distinct names and does not crash on malformed fields', () => {
+  it('produces valid, distinct names and does not crash on malformed fields', async () => {
     const field = fc.constantFrom(
       'affinity',
       'tolerations',
@@ -150,7 +150,7 @@ describe('spread --as-pods', () => {
       'initContainers',
     )
     const pod = fc.dictionary(field, fc.jsonValue({ maxDepth: 2 }))
-    fc.assert(
+    await fc.assert(
       fc.property(fc.string({ maxLength: 253, size: 'max' }), pod, (name, fields) => {
         const { names } = render([workload(fields, { name }), workload({}, { name: `${name}.` })], {
           copies: 2,

@@ -96,7 +96,7 @@ it('keeps its promises in any sequence of outages and pulls', async () => {
     }
     assert.equal(last, 'responsive')
   }
-  await fc.assert(fc.asyncProperty(fc.array(phase, { maxLength: 12 }), fc.constantFrom(3, 20, 29), holds), {
+  await fc.assert(fc.property(fc.array(phase, { maxLength: 12 }), fc.constantFrom(3, 20, 29), holds), {
     numRuns: 200,
   })
 })

@@ -27,16 +27,16 @@ const fields = {
 const build = fc.record(fields, { noNullPrototype: true })
 const entries = fc.array<Entry>(fc.oneof(build, build, fc.record(removal, { noNullPrototype: true })))
 
-it('the order and repetition of lists make no difference', () => {
+it('the order and repetition of lists make no difference', async () => {
   const property = fc.property(entries, entries, (a, b) => {
     const all = mergeEntries([...a, ...b])
     assert.deepEqual(mergeEntries([...mergeEntries(b), ...mergeEntries(a)]), all)
     assert.deepEqual(mergeEntries([...a, ...all]), all)
   })
-  fc.assert(property)
+  await fc.assert(property)
 })
 
-it('a damaged build is never a removal, and no response to a survey throws', () => {
+it('a damaged build is never a removal, and no response to a survey throws', async () => {
   const value = fc.oneof(fc.jsonValue(), fc.constant(undefined))
   const property = fc.property(build, fc.constantFrom(...Object.keys(fields)), value, (valid, key, other) => {
     assert.deepEqual(parseEntry(valid), valid)
@@ -51,7 +51,7 @@ it('a damaged build is never a removal, and no response to a survey throws', () 
     )
     assert.equal(parseSurvey(other), undefined)
   })
-  fc.assert(property)
+  await fc.assert(property)
 })
 
 it('an invalid file does not hide the other entries of the directory', async () => {

@@ -135,8 +135,8 @@ describe('the effective configuration', () => {
     assert.deepEqual(read(text, 'other', false).config, config, text)
   }
 
-  it('parses back to the same configuration, for any input', () => {
-    fc.assert(fc.property(documents, holds), { numRuns: 50 })
+  it('parses back to the same configuration, for any input', async () => {
+    await fc.assert(fc.property(documents, holds), { numRuns: 50 })
     for (const given of [joins, serves]) holds(given)
   })
 

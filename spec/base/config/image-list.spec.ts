@@ -41,7 +41,7 @@ kind: Pod`
     )
 })
 
-it('loses no entry, however each is written and the file is saved', () => {
+it('loses no entry, however each is written and the file is saved', async () => {
   const lead = fc.oneof(
     fc.constantFrom('', '\t', '- ', '* '),
     fc
@@ -76,7 +76,7 @@ it('loses no entry, however each is written and the file is saved', () => {
     fc.constantFrom('\n', '\r\n', '\r'),
     fc.constantFrom('utf8', 'utf16le'),
   )
-  fc.assert(
+  await fc.assert(
     fc.property(files, ([entries, newline, encoding]) => {
       const lines = entries.map(
         ({ lead, name, quote, tail }, index) => lead + quote + name + index + quote + tail,
@@ -109,9 +109,9 @@ it('reports a field without a usable value', () => {
   }
 })
 
-it('reads an image after arbitrary text, or names a line', () => {
+it('reads an image after arbitrary text, or names a line', async () => {
   const token = fc.constantFrom(...'{}"\',#&\n\t ', '\n--\n', '- ', ': ', 'image:', 'a:1')
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(token, { maxLength: 15 }), fc.constantFrom('', ' image: '), (tokens, lead) => {
       try {
         return parseReferenceList(`${tokens.join('')}\n${lead}r.test/z:1`, 'list').includes('r.test/z:1')

@@ -43,7 +43,7 @@ describe('excludeReferences patterns', () => {
       assert.equal(compileReferencePattern(pattern).test(`${'a'.repeat(639)}!`), false)
   })
 
-  it('matches exactly what a JavaScript regular expression matches', () => {
+  it('matches exactly what a JavaScript regular expression matches', async () => {
     const piece = fc.constantFrom(
       ...String.raw`a b . [ab] [^a] [\]{] \x61 \w \. \( (a|b) (?:ab) * + ? {2} {0} {1,} {0,20} { } | ^ $ \b`.split(
         ' ',
@@ -58,7 +58,7 @@ describe('excludeReferences patterns', () => {
       const linear = compileReferencePattern(pattern)
       for (const text of subjects) assert.equal(linear.test(text), new RegExp(pattern).test(text))
     })
-    fc.assert(property, { numRuns: 3_000, seed: 1 })
+    await fc.assert(property, { numRuns: 3_000, seed: 1 })
     assert.ok(compared > 1_000)
   })
 })

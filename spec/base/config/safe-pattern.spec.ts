@@ -36,7 +36,7 @@ describe('a reference pattern', () => {
     it(`${bad.slice(0, 30)} is refused`, () => assert.match(patternProblem(bad) ?? '', why))
   }
 
-  it('matches the longest references quickly if it is accepted', () => {
+  it('matches the longest references quickly if it is accepted', async () => {
     const piece = fc.constantFrom(
       'a',
       'b',
@@ -54,7 +54,7 @@ describe('a reference pattern', () => {
       'a{1,9}',
     )
     const subjects = ['a'.repeat(640), `${'a'.repeat(639)}c`, 'ab'.repeat(320)]
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(piece, { minLength: 1, maxLength: 12 }), (pieces) => {
         const pattern = pieces.join('')
         if (patternProblem(pattern) !== undefined) return

@@ -27,9 +27,9 @@ describe('a suggestion', () => {
 })
 
 describe('the edit distance', () => {
-  it('is symmetric, and 0 only for equal texts', () => {
+  it('is symmetric, and 0 only for equal texts', async () => {
     const word = fc.string({ maxLength: 8 })
-    fc.assert(
+    await fc.assert(
       fc.property(word, word, (a, b) => {
         assert.equal(editDistance(a, b), editDistance(b, a))
         assert.equal(editDistance(a, b) === 0, a === b)

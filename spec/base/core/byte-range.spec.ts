@@ -32,8 +32,8 @@ describe('range header (RFC 9110 §14)', () => {
     })
   }
 
-  it('returns only ranges within the body, for any header', () => {
-    fc.assert(
+  it('returns only ranges within the body, for any header', async () => {
+    await fc.assert(
       fc.property(fc.nat(), fc.option(fc.nat()), fc.option(fc.nat()), (size, first, last) => {
         const range = parseRangeHeader(`bytes=${first ?? ''}-${last ?? ''}`, size)
         if (typeof range === 'string') return
@@ -55,8 +55,8 @@ const header = fc.oneof(
   fc.constantFrom('bytes=0-1,3-4', 'items=0-1', 'bytes=-', 'bytes=x-1', 'bytes= 1-2'),
 )
 
-test('a Range header parses consistently with and without a known size', () => {
-  fc.assert(
+test('a Range header parses consistently with and without a known size', async () => {
+  await fc.assert(
     fc.property(header, fc.integer({ min: 1, max: 60 }), (text, size) => {
       const known = parseRangeHeader(text, size)
       const wanted = parseRange(text)

@@ -91,8 +91,8 @@ describe('image references', () => {
     }
   })
 
-  it('round-trips or rejects any string without throwing', () => {
-    fc.assert(
+  it('round-trips or rejects any string without throwing', async () => {
+    await fc.assert(
       fc.property(fc.string({ maxLength: 80 }), (name) => {
         const reference = tryParseReference(name)
         if (reference !== undefined) assert.deepEqual(parseReference(formatStoredName(reference)), reference)

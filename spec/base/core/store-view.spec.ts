@@ -47,8 +47,8 @@ describe('StoreView', () => {
     assert.deepEqual([...view.blobs.values()], [blob(one), { ...blob(two), sizeBytes: 9 }])
   })
 
-  it('reports differences from a listing exactly if applying it would change the view', () => {
-    fc.assert(
+  it('reports differences from a listing exactly if applying it would change the view', async () => {
+    await fc.assert(
       fc.property(fc.record({ images, blobs }), fc.record({ images, blobs }), (told, listed) => {
         const before = viewOf(told)
         const after = viewOf(listed)

@@ -8,8 +8,8 @@ import { fc } from '../../support/fast-check.ts'
 const isMalformed = (error: unknown) => error instanceof StarlingError && error.code === 'WIRE_MALFORMED'
 
 describe('wire encoding', () => {
-  it('round-trips any value', () => {
-    fc.assert(
+  it('round-trips any value', async () => {
+    await fc.assert(
       fc.property(fc.maxSafeNat(), fc.uint8Array({ maxLength: 50 }), fc.string(), (number, bytes, text) => {
         const encoded = new FieldWriter().uint(1, number).bytes(2, bytes).string(3, text).finishVersioned()
         const seen: unknown[] = []
@@ -23,7 +23,7 @@ describe('wire encoding', () => {
     )
   })
 
-  it('matches the output of protobufjs at any length and depth', () => {
+  it('matches the output of protobufjs at any length and depth', async () => {
     type Tree = { number: number; bytes: Uint8Array; text: string; nested: readonly Tree[] }
     const { tree } = fc.letrec<{ tree: Tree }>((tie) => ({
       tree: fc.record({
@@ -42,7 +42,7 @@ describe('wire encoding', () => {
       for (const one of nested) expect(writer.uint32(34).fork(), one).ldelim()
       return writer
     }
-    fc.assert(
+    await fc.assert(
       fc.property(tree, (value) => {
         const expected = Buffer.from(expect(protobuf.Writer.create(), value).finish())
         assert.ok(expected.equals(write(new FieldWriter(), value).finish()))
@@ -76,8 +76,8 @@ describe('wire encoding', () => {
     assert.throws(() => readVersioned(encoded, (field) => field.string()), isMalformed)
   })
 
-  it('decodes arbitrary bytes or rejects them as malformed', () => {
-    fc.assert(
+  it('decodes arbitrary bytes or rejects them as malformed', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         try {
           readFields(bytes, (field) => (field.number % 2 === 0 ? field.uint() : field.bytes(64)))

@@ -30,9 +30,9 @@ for (const [name, cpuInfo, env, expected] of [
     assert.equal(detectHardwareAes(cpuInfo, env), expected))
 }
 
-test('accepts any text as an override', () => {
+test('accepts any text as an override', async () => {
   const override = fc.string({ unit: fc.constantFrom(...'~0xX189fF:- ') })
-  fc.assert(
+  await fc.assert(
     fc.property(
       override,
       (text) => typeof detectHardwareAes(fastX86, { OPENSSL_ia32cap: text }) === 'boolean',

@@ -54,8 +54,8 @@ describe('the text of a file', () => {
   it('may contain the replacement character, as K3s allows', () =>
     assert.equal(decode(Buffer.from('# \ufffd\n')), '# \ufffd\n'))
 
-  it('decodes or fails with a single error for arbitrary bytes', () => {
-    fc.assert(
+  it('decodes or fails with a single error for arbitrary bytes', async () => {
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
         try {
           assert.equal(typeof decode(bytes), 'string')

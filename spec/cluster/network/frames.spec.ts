@@ -16,8 +16,8 @@ function cut(bytes: Uint8Array, sizes: readonly number[]): Uint8Array[] {
   return pieces
 }
 
-test('frames round-trip regardless of chunk boundaries', () => {
-  fc.assert(
+test('frames round-trip regardless of chunk boundaries', async () => {
+  await fc.assert(
     fc.property(bodies, fc.array(fc.integer({ min: 1, max: 64 }), { minLength: 1 }), (frames, sizes) => {
       const decoder = new FrameDecoder({ maxFrameSizeBytes: 300 })
       const bytes = Buffer.concat([...frames.map(encodeFrame), encodeEnd()])
@@ -28,8 +28,8 @@ test('frames round-trip regardless of chunk boundaries', () => {
   )
 })
 
-test('random bytes yield either frames within the size limit or an error', () => {
-  fc.assert(
+test('random bytes yield either frames within the size limit or an error', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 100 }), { maxLength: 20 }), (pieces) => {
       const decoder = new FrameDecoder({ maxFrameSizeBytes: 50 })
       try {

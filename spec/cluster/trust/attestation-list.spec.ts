@@ -7,9 +7,9 @@ import { fc } from '../../support/fast-check.ts'
 
 const refused = (error: unknown) => error instanceof StarlingError && error.code === 'WIRE_MALFORMED'
 
-test('a list round-trips, and corruption or truncation is detected', () => {
+test('a list round-trips, and corruption or truncation is detected', async () => {
   const lists = fc.array(fc.uint8Array({ maxLength: 50 }), { maxLength: 8 })
-  fc.assert(
+  await fc.assert(
     fc.property(lists, fc.nat(), fc.integer({ min: 1, max: 255 }), (list, where, by) => {
       const bytes = encodeAttestationList(list)
       assert.deepEqual(
@@ -25,13 +25,13 @@ test('a list round-trips, and corruption or truncation is detected', () => {
   )
 })
 
-test('lists with too many entries or malformed data under a valid checksum are rejected', () => {
+test('lists with too many entries or malformed data under a valid checksum are rejected', async () => {
   assert.throws(
     () => decodeAttestationList(encodeAttestationList([new Uint8Array(1), new Uint8Array(2)]), 1),
     refused,
   )
   assert.throws(() => decodeAttestationList(encodeAttestationList([new Uint8Array(16_385)]), 1), refused)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), (random) => {
       const body = Uint8Array.of(1, 0xff, ...random)
       const summed = Buffer.concat([createHash('sha256').update(body).digest(), body])

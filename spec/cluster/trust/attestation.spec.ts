@@ -163,10 +163,10 @@ describe('attestation', () => {
     }
   })
 
-  test('a change of any single byte is noticed', () => {
+  test('a change of any single byte is noticed', async () => {
     const { bytes } = makeAttestation(own)
     const change = fc.record({ at: fc.nat(bytes.length - 1), by: fc.integer({ min: 1, max: 255 }) })
-    fc.assert(
+    await fc.assert(
       fc.property(change, ({ at, by }) => {
         const changed = Buffer.from(bytes)
         changed[at] = (changed[at] as number) ^ by
@@ -176,13 +176,13 @@ describe('attestation', () => {
     )
   })
 
-  test('truncated, oversized and random bytes are refused as malformed', () => {
+  test('truncated, oversized and random bytes are refused as malformed', async () => {
     const { bytes } = makeAttestation(own)
     for (let length = 0; length < bytes.length; length += 1) {
       assert.equal(refusalOf(bytes.subarray(0, length), own.serverCaPem), 'malformed')
     }
     assert.equal(refusalOf(new Uint8Array(maxAttestationSizeBytes + 1), own.serverCaPem), 'malformed')
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 2000 }), (random) => {
         assert.equal(refusalOf(random, own.serverCaPem), 'malformed')
         refusalOf(Uint8Array.of(1, ...random), own.serverCaPem)

@@ -94,7 +94,7 @@ describe('certificates', () => {
     })
   })
 
-  test('truncated, modified or random DER either parses or throws RangeError', () => {
+  test('truncated, modified or random DER either parses or throws RangeError', async () => {
     const der = new X509Certificate(a.serving.certPem).raw
     const attempt = (bytes: Uint8Array): void => {
       try {
@@ -109,6 +109,6 @@ describe('certificates', () => {
       changed.set(randomBytes(1), at)
       attempt(changed)
     }
-    fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), attempt))
+    await fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), attempt))
   })
 })

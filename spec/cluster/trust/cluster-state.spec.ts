@@ -76,8 +76,8 @@ const historyOf = (by: string) =>
   fc.array(changes, { maxLength: 12 }).map((list) => list.reduce((state, change) => change(state, by), start))
 
 describe('the cluster state', () => {
-  it('converges regardless of merge order', () => {
-    fc.assert(
+  it('converges regardless of merge order', async () => {
+    await fc.assert(
       fc.property(historyOf('a'), historyOf('b'), historyOf('c'), (a, b, c) => {
         const left = mergeStates(mergeStates(a, b), c)
         assert.equal(stateHash(left), stateHash(mergeStates(a, mergeStates(b, c))))

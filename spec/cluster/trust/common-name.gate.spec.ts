@@ -25,8 +25,8 @@ describe('the common name of a node', () => {
     authority = await makeTestAuthority()
   })
 
-  it('is the node name, or a reserved 64-character form if the name is longer', () => {
-    fc.assert(
+  it('is the node name, or a reserved 64-character form if the name is longer', async () => {
+    await fc.assert(
       fc.property(nodeNames, (name) => {
         assert.ok(isNodeName(name), name)
         const commonName = commonNameOf(name)
@@ -38,8 +38,8 @@ describe('the common name of a node', () => {
     )
   })
 
-  it('is unique even for names that differ only at the end', () => {
-    fc.assert(
+  it('is unique even for names that differ only at the end', async () => {
+    await fc.assert(
       fc.property(longNames, longNames, (name, other) => {
         assert.equal(commonNameOf(name) === commonNameOf(other), name === other)
         assert.notEqual(commonNameOf(`${name}0`), commonNameOf(`${name}1`))
@@ -49,8 +49,8 @@ describe('the common name of a node', () => {
 
   it('resolves to the full name in both certificates, and either form revokes them', async () => {
     await fc.assert(
-      fc.asyncProperty(nodeNames, longNames, async (...names) => {
-        for (const name of names) {
+      fc.property(nodeNames, longNames, async (any, long) => {
+        for (const name of [any, long]) {
           const credentials = await makeTestCredentials(name, { authority })
           assert.equal(makeAttestation(credentials).subject, name)
           for (const { certPem } of [credentials.serving, credentials.client]) {

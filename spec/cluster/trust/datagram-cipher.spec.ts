@@ -182,7 +182,7 @@ describe('datagram encryption', () => {
     assert.equal(to.open(datagram).ok, true)
   })
 
-  test('truncated, oversized and random bytes are dropped with their reason', () => {
+  test('truncated, oversized and random bytes are dropped with their reason', async () => {
     const [from, to] = [datagramCipher(), opener()]
     const datagram = from.encrypt(randomBytes(50))
     for (let length = 0; length < datagram.length; length += 1) {
@@ -192,7 +192,7 @@ describe('datagram encryption', () => {
     }
     assert.deepEqual(to.open(new Uint8Array(1201)), { ok: false, reason: 'oversized' })
     assert.deepEqual(to.open(new Uint8Array(500)), { ok: false, reason: 'version' })
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 1300 }), (random) => {
         assert.equal(to.open(random).ok, false)
         const framed = Buffer.concat([datagram.subarray(0, 53), random])

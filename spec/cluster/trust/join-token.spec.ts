@@ -15,14 +15,14 @@ const hash = 'ab'.repeat(32)
 const key = 'c'.repeat(32)
 
 describe('a join token', () => {
-  it('is read back as it was written', () => {
+  it('is read back as it was written', async () => {
     const tokens = fc.record({
       rootHash: fc.oneof(fc.constant(undefined), fc.stringMatching(/^[0-9a-f]{64}$/)),
       usage: fc.constantFrom('node' as const, 'server' as const),
       id: fc.stringMatching(/^[a-z0-9]{6,16}$/),
       key: fc.stringMatching(/^[A-Za-z0-9]{32,128}$/),
     })
-    fc.assert(
+    await fc.assert(
       fc.property(tokens, (token) => {
         const expected = token.rootHash === undefined ? { ...token, usage: undefined } : token
         assert.deepEqual({ ...parseJoinToken(`  ${formatJoinToken(token)}\n`) }, { ...expected })

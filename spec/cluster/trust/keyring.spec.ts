@@ -36,13 +36,13 @@ describe('keyring', () => {
     assert.match(keyring[1]?.id ?? '', /^[0-9a-f]{8}$/)
   })
 
-  test('a keyring round-trips through its file format', () => {
+  test('a keyring round-trips through its file format', async () => {
     const keys = fc.uniqueArray(fc.uint8Array({ minLength: 32, maxLength: 64 }), {
       minLength: 1,
       maxLength: 5,
       selector: (key) => makePsk(key).id,
     })
-    fc.assert(
+    await fc.assert(
       fc.property(keys, (list) => {
         const [first, ...rest] = list.map((key) => makePsk(key))
         assert.ok(first !== undefined)
@@ -81,8 +81,8 @@ describe('keyring', () => {
     }
   })
 
-  test('random text either parses or throws TRUST_FILE_INVALID', () => {
-    fc.assert(
+  test('random text either parses or throws TRUST_FILE_INVALID', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary', maxLength: 200 }), (text) => {
         try {
           parseKeyring(text, 'psk')

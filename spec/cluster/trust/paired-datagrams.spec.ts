@@ -113,7 +113,7 @@ describe('a paired datagram', () => {
       for (let count = 0; count < 4; count++) assert.ok(to.open(from.encrypt(body, recipient.peerId)).ok)
   })
 
-  test("is rejected after any change, which does not alter the recipient's state", () => {
+  test("is rejected after any change, which does not alter the recipient's state", async () => {
     const to = opener()
     const datagram = datagramCipher().encrypt(randomBytes(100), recipient.peerId)
     for (let at = 0; at < datagram.length; at++) {
@@ -122,7 +122,7 @@ describe('a paired datagram', () => {
         assert.equal(to.open(datagram.map((byte, index) => (index === at ? byte ^ by : byte))).ok, false)
     }
     const framed = (random: Uint8Array) => Buffer.concat([datagram.subarray(0, 5), random])
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ minLength: 72, maxLength: 200 }), (one) => !to.open(framed(one)).ok),
     )
     assert.equal(to.open(datagram).ok, true)

@@ -48,7 +48,7 @@ describe('stream preamble', () => {
     assert.equal(readListenerPreamble(first, dialerSalt, hello), undefined)
   })
 
-  test('any changed byte, another size and random bytes are refused', () => {
+  test('any changed byte, another size and random bytes are refused', async () => {
     const hello = makeDialerPreamble(first, dialerSalt)
     const answer = makeListenerPreamble(first, dialerSalt, listenerSalt)
     for (let at = 0; at < preambleSizeBytes; at += 1) {
@@ -59,7 +59,7 @@ describe('stream preamble', () => {
         assert.equal(readListenerPreamble(first, dialerSalt, changed), undefined)
       }
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 70 }), (random) => {
         assert.equal(readDialerPreamble([first, second], random), undefined)
         assert.equal(readListenerPreamble(first, dialerSalt, Uint8Array.of(1, ...random)), undefined)

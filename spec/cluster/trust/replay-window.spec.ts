@@ -3,9 +3,9 @@ import { test } from 'node:test'
 import { ReplayWindow } from '../../../lib/cluster/trust/replay-window.ts'
 import { fc } from '../../support/fast-check.ts'
 
-test('the window agrees with a reference model based on a set', () => {
+test('the window agrees with a reference model based on a set', async () => {
   const counters = fc.array(fc.nat(300), { maxLength: 200 })
-  fc.assert(
+  await fc.assert(
     fc.property(counters, (sequence) => {
       const window = new ReplayWindow(64)
       const seen = new Set<number>()

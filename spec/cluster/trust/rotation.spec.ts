@@ -90,9 +90,9 @@ describe('a rotation', () => {
     }
   })
 
-  it('keeps nodes in adjacent stages compatible under any sequence of operations', () => {
+  it('keeps nodes in adjacent stages compatible under any sequence of operations', async () => {
     const step = fc.constantFrom('advance' as const, 'abort' as const, 'take over' as const)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.boolean(), fc.array(step, { maxLength: 8 }), (isPsk, steps) => {
         let state = isPsk
           ? startPskRotation(before(), '0b', start)

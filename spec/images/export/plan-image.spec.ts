@@ -43,7 +43,7 @@ it('plans only available blobs for any document, or fails with a code', async ()
   const list = fc.oneof(fc.array(entry, { maxLength: 3 }), entry)
   const documents = fc.record({ manifests: list, config: list, layers: list }, { requiredKeys: [] })
   await fc.assert(
-    fc.asyncProperty(documents, async (document) => {
+    fc.property(documents, async (document) => {
       const blob = await bytesBlob(mediaTypes.ociManifest, Buffer.from(JSON.stringify(document)))
       const blobs = new Map([...image.blobs, [blob.descriptor.digest, blob]])
       return plan([{ root: blob.descriptor, blobs }]).then(

@@ -63,7 +63,7 @@ it('reports the first use of a build once, without a listing', (t) => {
   )
 })
 
-it('knows the copies that need a blob after any series of changes', () => {
+it('knows the copies that need a blob after any series of changes', async () => {
   const image = { namespace: 'starling-keep', name: keptName(copy), target: digest, kept: copy }
   const change = fc.constantFrom<StoreChange[]>(
     { type: 'image-put', image, blobs: [] },
@@ -77,7 +77,7 @@ it('knows the copies that need a blob after any series of changes', () => {
     { type: 'blob-deleted', digest },
     { type: 'snapshot', images: [], blobs: [] },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change), (changes) => {
       const local = new LocalImages()
       for (const one of changes) {

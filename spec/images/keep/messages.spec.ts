@@ -27,8 +27,8 @@ const images = fc
   .record({ tags, sinceMs: fc.nat(), lastUsedMs: fc.nat(), isImport: fc.boolean() })
   .map((fields): KeptImage => structuredClone(mergeKept({ ...name, ...fields })))
 
-it('records merge alike in any order, and survive the wire with unknown fields', () => {
-  fc.assert(
+it('records merge alike in any order, and survive the wire with unknown fields', async () => {
+  await fc.assert(
     fc.property(images, images, (a, b) => {
       const image = mergeKept(a, b)
       assert.deepEqual(mergeKept(mergeKept(b, a), a), image)
@@ -41,8 +41,8 @@ it('records merge alike in any order, and survive the wire with unknown fields',
   )
 })
 
-it('a message with any value in a field is rejected, or still names an image', () => {
-  fc.assert(
+it('a message with any value in a field is rejected, or still names an image', async () => {
+  await fc.assert(
     fc.property(images, fc.nat(7), fc.jsonValue(), (image, field, value) => {
       const request = parseRequest({
         type: 'keep',

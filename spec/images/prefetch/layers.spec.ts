@@ -47,11 +47,11 @@ it('accepts only plain layers with one valid diff ID each, for this platform', (
   )
 })
 
-it('never throws for arbitrary documents', () => {
+it('never throws for arbitrary documents', async () => {
   const values = (valid: unknown) =>
     fc.oneof(fc.jsonValue(), fc.array(fc.oneof(fc.jsonValue(), fc.constant(valid)), { maxLength: 2 }))
-  fc.assert(fc.property(values(layer), values(a), (layers, diffIds) => void chainOf(layers, diffIds)))
-  fc.assert(
+  await fc.assert(fc.property(values(layer), values(a), (layers, diffIds) => void chainOf(layers, diffIds)))
+  await fc.assert(
     fc.property(fc.jsonValue(), (value) => chainedLayers(json(value), json(value), platform) === undefined),
   )
 })

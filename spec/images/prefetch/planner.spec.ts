@@ -218,7 +218,7 @@ it('after any history, the announcements settle, and all outdated nodes want the
     afterMs: fc.constantFrom(0, 400_000),
   })
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { minLength: 1, maxLength: 8 }), async (steps) => {
+    fc.property(fc.array(step, { minLength: 1, maxLength: 8 }), async (steps) => {
       const { replace, wanted, settle } = await running(version('1'), 6)
       const tags = Array(6).fill('1')
       for (const { index, tag, afterMs } of steps) {

@@ -14,9 +14,9 @@ const registry = 'registry.test'
 const digest = `sha256:${'a'.repeat(64)}` as Digest
 const tickMs = 100
 
-it('a download overlaps each pull for at most 2 s, and continues although some node is always pulling', () => {
+it('a download overlaps each pull for at most 2 s, and continues although some node is always pulling', async () => {
   const lengths = fc.array(fc.integer({ min: 30, max: 300 }), { minLength: 1, maxLength: 6 })
-  fc.assert(
+  await fc.assert(
     fc.property(lengths, (pullTicks) => {
       const gossip = new MarkGossip([0, ...pullTicks.map(() => 0)])
       const [pace, view] = [new PeerPulls(), gossip.view(0)]

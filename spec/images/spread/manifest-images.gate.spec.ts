@@ -214,8 +214,8 @@ test('reports the cause and position of malformed or excessive input', () => {
   }
 })
 
-test('concatenated JSON objects survive a round trip', () => {
-  fc.assert(
+test('concatenated JSON objects survive a round trip', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.json({ maxDepth: 3 })),
       fc.constantFrom('', '\n', '\r\n '),
@@ -232,7 +232,7 @@ test('concatenated JSON objects survive a round trip', () => {
   )
 })
 
-test('arbitrary text is either read or rejected with a position', () => {
+test('arbitrary text is either read or rejected with a position', async () => {
   const token = fc.constantFrom(
     ...'{}[]",\\\n\t|',
     ': ',
@@ -247,7 +247,7 @@ test('arbitrary text is either read or rejected with a position', () => {
     'items',
     'a:1',
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(token, { maxLength: 25 }), (tokens) => {
       try {
         scan(tokens.join(''))

@@ -44,9 +44,9 @@ describe('a signed order', () => {
     assert.throws(() => read(signOrder(order({ untilMs: nowMs + 86_400_000 }), own.serverCa)), /has expired/)
   })
 
-  it('cannot be altered by changing a byte', () => {
+  it('cannot be altered by changing a byte', async () => {
     const frame = signOrder(order(), own.serverCa)
-    fc.assert(
+    await fc.assert(
       fc.property(fc.nat(frame.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
         const changed = Uint8Array.from(frame)
         changed[at] = (changed[at] ?? 0) ^ change

@@ -140,14 +140,14 @@ describe("a pull's manifest", () => {
       assert.notEqual(listedBlobs(manifest(fields)).get(digest), 'layer', JSON.stringify(fields))
   })
 
-  it('yields only its own digests, whatever its fields contain', () => {
+  it('yields only its own digests, whatever its fields contain', async () => {
     const entry = fc.oneof(
       fc.jsonValue(),
       fc.record({ digest: fc.constant(digest), mediaType: fc.jsonValue() }),
     )
     const value = fc.oneof(entry, fc.array(entry))
     const fields = fc.dictionary(fc.constantFrom('layers', 'config', 'manifests', 'mediaType'), value)
-    fc.assert(
+    await fc.assert(
       fc.property(fields.map(manifest), (bytes) =>
         listedBlobs(bytes)
           .keys()

@@ -86,7 +86,7 @@ function startNode(dataDir: string) {
 it('after any changes of names and verdicts, a complete pass changes no grant or tag note', async () => {
   await using dir = await tempFolder('incremental')
   await fc.assert(
-    fc.asyncProperty(steps, async (all) => {
+    fc.property(steps, async (all) => {
       const node = startNode(dir.path)
       node.rescan()
       node.grants.withheld(registry)

@@ -6,7 +6,7 @@ import { decodeQuery, decodeReport } from '../../../lib/mirror/access/messages.t
 import { fc } from '../../support/fast-check.ts'
 
 describe('evidence messages', () => {
-  it('decodes arbitrary bytes or rejects them with a coded error', () => {
+  it('decodes arbitrary bytes or rejects them with a coded error', async () => {
     const header = new FieldWriter().finishVersioned()
     const property = fc.property(fc.uint8Array({ max: 48 }), fc.boolean(), (bytes, isQuery) => {
       const decode = isQuery ? decodeQuery : decodeReport
@@ -16,6 +16,6 @@ describe('evidence messages', () => {
         assert.ok(error instanceof StarlingError)
       }
     })
-    fc.assert(property, { seed: 1, numRuns: 1_000 })
+    await fc.assert(property, { seed: 1, numRuns: 1_000 })
   })
 })

@@ -107,7 +107,7 @@ test('a cached health survey shows a peer that has failed since', async (t) => {
   )
 })
 
-test('any health report fits into a datagram, and keeps its codes and totals', () => {
+test('any health report fits into a datagram, and keeps its codes and totals', async () => {
   const peer = { name: 'n'.repeat(253), peerId: self.record.peerId, version: '1.0.0', zone: '' }
   const text = fc.string({ unit: 'binary', maxLength: 1500, size: 'max' })
   const property = fc.property(
@@ -124,10 +124,10 @@ test('any health report fits into a datagram, and keeps its codes and totals', (
       })
     },
   )
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })
 
-test('a corrupt response is decoded or rejected as malformed', () => {
+test('a corrupt response is decoded or rejected as malformed', async () => {
   const { health, ...rest } = outageLoad([0, 1])
   const load = { ...rest, health: { ...health!, downPeers: [self.record] } }
   const body = encodeLoadMessage({ type: 'response', id: 1, load }, Infinity)
@@ -138,7 +138,7 @@ test('a corrupt response is decoded or rejected as malformed', () => {
       assert.partialDeepStrictEqual({ ...(error as object) }, { code: 'WIRE_MALFORMED' })
     }
   })
-  fc.assert(property, { seed: 1, numRuns: 2000 })
+  await fc.assert(property, { seed: 1, numRuns: 2000 })
 })
 
 test('ignores messages of an unknown version or type', () => {

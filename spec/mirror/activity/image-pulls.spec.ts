@@ -151,6 +151,6 @@ test('pulls and roll calls are decoded, or rejected as malformed if they are cor
         assert.partialDeepStrictEqual({ ...(error as object) }, { code: 'WIRE_MALFORMED' })
       }
     })
-    fc.assert(property, { seed: 1, numRuns: 2000 })
+    await fc.assert(property, { seed: 1, numRuns: 2000 })
   }
 })

@@ -68,9 +68,9 @@ it('fits any number of registries into a datagram, and omits working ones first'
   }
 })
 
-it('reads a damaged report, or rejects it as malformed', () => {
+it('reads a damaged report, or rejects it as malformed', async () => {
   const body = encode([down, up])
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: body.length - 1 }), fc.nat(255), (index, byte) => {
       try {
         decodeLoadMessage(body.with(index, byte))

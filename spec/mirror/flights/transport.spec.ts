@@ -102,7 +102,7 @@ test('joins simultaneous messages for a peer, in order and within the size limit
   )
 })
 
-test('a damaged bundle never throws, and yields no more bytes than it has', () => {
+test('a damaged bundle never throws, and yields no more bytes than it has', async () => {
   const whole = bundle(encodeFlightMessage(question), [encodeFlightMessage(answer)])
   const place = fc.nat(whole.length - 1)
   const property = fc.property(place, place, fc.nat(255), (end, at, byte) => {
@@ -112,5 +112,5 @@ test('a damaged bundle never throws, and yields no more bytes than it has', () =
       setUp().deliver(body)
     }
   })
-  fc.assert(property, { seed: 1, numRuns: 300 })
+  await fc.assert(property, { seed: 1, numRuns: 300 })
 })

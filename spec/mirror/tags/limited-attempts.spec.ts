@@ -90,7 +90,7 @@ describe('under a rate limit', () => {
 
   it("every pod with a working secret gets the registry's build, between pods without one", () =>
     fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.array(fc.tuple(fc.nat(60_000), fc.nat(4), fc.boolean()), { minLength: 1, maxLength: 8 }),
         fc.integer({ min: 1, max: 3_000 }),
         async (starts, tryMs) => {

@@ -10,7 +10,7 @@ for (const listsPods of [false, true])
   describe(listsPods ? "with the node's pods" : 'by timing alone', () => {
     it("every pod with a valid secret gets the registry's build at once", () =>
       fc.assert(
-        fc.asyncProperty(
+        fc.property(
           fc.array(fc.tuple(fc.nat(60_000), fc.nat(6)), { minLength: 1, maxLength: 8 }),
           fc.integer({ min: 1, max: 12_000 }),
           async (starts, tryMs) => {

@@ -91,7 +91,7 @@ export class Flows {
         link.flows++
       }
     }
-    for (let open = shares; open.length > 0; ) {
+    for (let open = shares; open.length > 0;) {
       for (const { flow } of open) for (const link of flow.connection.links) link.limited = 0
       for (const share of open) {
         const { connection } = share.flow

@@ -50,7 +50,7 @@ function isDeadlocked(
     const root = roots.get(download) as Download
     return root.host === 'registry' && blocked.some(({ containerd }) => containerd.queue.includes(root))
   }
-  for (let size = 0; size !== blocked.length; ) {
+  for (let size = 0; size !== blocked.length;) {
     size = blocked.length
     blocked = blocked.filter(({ containerd }) => containerd.running.values().every(waitsForBlocked))
   }

@@ -106,7 +106,7 @@ describe('the plan of a new installation', () => {
     assert.ok(inspectionRequest(facts).ports.includes(7000))
   })
 
-  it("copies none of the nodes' policy, and its command keeps each block that needs the embedded mirror", () => {
+  it("copies none of the nodes' policy, and its command keeps each block that needs the embedded mirror", async () => {
     const names = ['*', 'a.test', 'b.test:5000', 'index.docker.io']
     const file = fc
       .tuple(fc.constantFrom(...names), fc.boolean(), fc.boolean())
@@ -135,7 +135,7 @@ describe('the plan of a new installation', () => {
       assert.deepEqual(new Set(blockedRegistries), new Set(lost.flat().map(({ name }) => name)))
       assert.deepEqual(plan(nodes, { given: { config: { blockedRegistries } } }).warnings, [])
     })
-    fc.assert(property, { numRuns: 300 })
+    await fc.assert(property, { numRuns: 300 })
   })
 })
 

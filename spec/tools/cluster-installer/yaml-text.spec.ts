@@ -29,7 +29,7 @@ it('keeps the comment of every entry that remains', () => {
   assert.deepEqual(result.match(/# \w+/g)?.sort(), text.match(/# \w+/g)?.sort())
 })
 
-it('the result reads as any new value', () => {
+it('the result reads as any new value', async () => {
   const word = fc.constantFrom(
     'a',
     'on',
@@ -56,7 +56,7 @@ it('the result reads as any new value', () => {
     ),
     mapping: fc.dictionary(word, tie('value'), { maxKeys: 4, noNullPrototype: true }),
   }))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.constant(text), mapping.map(toYaml)), mapping, (before, after) =>
       assert.deepEqual(fromYaml(updateYaml(before, after)), after),
     ),

@@ -43,7 +43,7 @@ export async function writeBlob(
     }
     let filled = 0
     for await (const piece of source) {
-      for (let at = 0; at < piece.length; ) {
+      for (let at = 0; at < piece.length;) {
         const part = piece.subarray(at, at + chunkBytes - filled)
         buffer.set(part, filled)
         filled += part.length

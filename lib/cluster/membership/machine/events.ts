@@ -5,14 +5,7 @@ import type { MemberUpdate } from './messages.ts'
 import type { SignedRecord } from './record.ts'
 
 export type TimerKind =
-  | 'round'
-  | 'ping'
-  | 'probe'
-  | 'relay'
-  | 'gossip'
-  | 'suspicion'
-  | 'return-sync'
-  | 'leave'
+  'round' | 'ping' | 'probe' | 'relay' | 'gossip' | 'suspicion' | 'return-sync' | 'leave'
 
 /**
  * A timer to deliver to the machine at `atMs`. Timers are never cancelled: the machine recognizes stale ones by their

@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net'
 import { setTimeout as delay } from 'node:timers/promises'
-import { getOrCreate } from '../../../base/core/get-or-create.ts'
 import { plainHost } from '../../../base/core/host-rates.ts'
 import { type BlobName, progressIntervalMs } from '../../../base/core/lookup.ts'
 import { every } from '../../../base/system/ticker.ts'
@@ -94,7 +93,7 @@ export class BootGate {
     const { socket, signal } = exchange.out
     if (socket === null || signal.aborted) return undefined
     const { now } = this.#services
-    const connection = getOrCreate(this.#connections, socket, () => ({
+    const connection = this.#connections.getOrInsertComputed(socket, () => ({
       delay: new ConnectionDelay(),
       isSentAway: false,
     }))

@@ -63,7 +63,7 @@ async function send(
   // A direct transfer can send its headers before containerd's timeout, even without data.
   const waitUntilMs = bufferUntilMs + progressIntervalMs
   const buffer = pool.take()
-  for (let offset = range.start; offset <= range.end && !out.signal.aborted && reader.covers(offset); ) {
+  for (let offset = range.start; offset <= range.end && !out.signal.aborted && reader.covers(offset);) {
     const changed = state.nextChange()
     const { isGrowing, isAttached } = state
     const end = Math.min(range.end + 1, state.releasedEnd(isAttached && now() < bufferUntilMs))

@@ -99,7 +99,7 @@ export class BlockSums {
   }
 
   update(chunk: Uint8Array): void {
-    for (let offset = 0; offset < chunk.length; ) {
+    for (let offset = 0; offset < chunk.length;) {
       const part = chunk.subarray(offset, offset + blockSizeBytes - this.#fill)
       this.#checksum.update(part)
       this.#fill += part.length

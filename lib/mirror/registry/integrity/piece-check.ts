@@ -47,7 +47,7 @@ export class PieceCheck implements TransferCheck {
 
   pass(chunk: Buffer): CheckOutcome {
     const free: Buffer[] = []
-    for (let rest = chunk; rest.length > 0; ) {
+    for (let rest = chunk; rest.length > 0;) {
       const index = Math.floor(this.#offset / pieceSizeBytes)
       const left = Math.min((index + 1) * pieceSizeBytes, this.#body.end + 1) - this.#offset
       const part = rest.length <= left ? rest : rest.subarray(0, left)

@@ -75,7 +75,7 @@ export class BodyReader {
     const { wanted, begunSizeBytes, maxSizeBytes = Number.MAX_SAFE_INTEGER } = this.#job
     if (begunSizeBytes !== undefined) return resolveWanted(wanted, begunSizeBytes) ?? begunSizeBytes
     const asked = firstPart(this.#sizing)
-    for (let largestBytes = 0; ; ) {
+    for (let largestBytes = 0; ;) {
       if (largestBytes > 0 && !this.#holders.hasUntried) return largestBytes
       const answer = await this.#ask(0, this.#job)
       try {
@@ -118,7 +118,7 @@ export class BodyReader {
     let current: Part | undefined
     budget?.count(1)
     try {
-      for (let next = offset; next <= body.end; ) {
+      for (let next = offset; next <= body.end;) {
         budget?.release(current?.reservedBytes ?? 0)
         current = ahead.shift() ?? this.#firstPart(next, body, job)
         for await (const chunk of current.bytes) {
@@ -169,7 +169,7 @@ export class BodyReader {
 
   /** The bytes `start` to `end`, from one holder after the other. */
   async *#read(start: number, end: number, body: BodySpan, job: RunningJob): AsyncGenerator<ReceivedChunk> {
-    for (let next = start; next <= end; ) {
+    for (let next = start; next <= end;) {
       const opened = this.#opened?.start === next ? this.#opened.answer : undefined
       if (opened !== undefined) this.#opened = undefined
       const answer = opened ?? (await this.#ask(next, job))

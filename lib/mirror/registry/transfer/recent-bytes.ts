@@ -105,7 +105,7 @@ export class RecentBytes {
     }
     return {
       write: (chunk) => {
-        for (let taken = 0; taken < chunk.length; ) {
+        for (let taken = 0; taken < chunk.length;) {
           const at = end % this.#ringBytes
           const part = chunk.subarray(taken, taken + this.#ringBytes - at)
           // Invalidate the range first, so that readers detect a concurrent overwrite.
@@ -161,7 +161,7 @@ export class RecentBytes {
   #read(ring: number, opened: bigint, target: Uint8Array, offset: number): number {
     const count = Math.min(target.length, Number(this.#get(ring, word.end)) - offset)
     if (count <= 0 || offset < this.#floor(ring)) return 0
-    for (let copied = 0; copied < count; ) {
+    for (let copied = 0; copied < count;) {
       const at = (offset + copied) % this.#ringBytes
       const length = Math.min(count - copied, this.#ringBytes - at)
       const from = ring * this.#ringBytes + at

@@ -117,7 +117,7 @@ class Transfer {
       const startCheck = this.#deps.startCheck ?? startDigestCheck
       const check = await startCheck({ digest, path, body, candidates, reserve, signal: over.signal })
       if (check === undefined) return 'disputed'
-      for (let from: number | undefined = body.start; from !== undefined; ) {
+      for (let from: number | undefined = body.start; from !== undefined;) {
         from = await this.#pass(from, body, check)
       }
       this.#isVerified = check.checks

@@ -9,14 +9,7 @@ import type { ChartValues } from './values.ts'
 
 /** Each name except `containerd` is also that of a preset of the chart. */
 export type KubeDistribution =
-  | 'k3s'
-  | 'rke2'
-  | 'k0s'
-  | 'talos'
-  | 'bottlerocket'
-  | 'eks'
-  | 'gke'
-  | 'containerd'
+  'k3s' | 'rke2' | 'k0s' | 'talos' | 'bottlerocket' | 'eks' | 'gke' | 'containerd'
 
 /** A Node, as the API server describes it. */
 export interface KubeNode {

@@ -16,8 +16,7 @@ const timeoutMs = 45_000
 
 /** With `transferred`, only Starling's own request has verified the mirror. With `bypassed`, containerd has not reached it. */
 export type TestPullResult =
-  | { readonly outcome: 'pulled' }
-  | { readonly outcome: 'transferred' | 'bypassed'; readonly reason: string }
+  { readonly outcome: 'pulled' } | { readonly outcome: 'transferred' | 'bypassed'; readonly reason: string }
 
 /**
  * Gets the test image from a peer, first directly and then through CRI, and removes it again.

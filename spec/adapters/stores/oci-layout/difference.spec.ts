@@ -54,7 +54,7 @@ function viewOf(state: { images: readonly StoreImage[]; blobs: readonly StoreBlo
 describe('differenceOf', () => {
   it('transforms any state into any other, and is empty for equal states', async () => {
     await fc.assert(
-      fc.asyncProperty(states, states, async (told, found) => {
+      fc.property(states, states, async (told, found) => {
         const view = viewOf(told)
         for (const change of await differenceOf(view, found.images, scanOf(found.blobs))) view.apply(change)
         const expected = viewOf(found)

@@ -50,8 +50,8 @@ test('a release is completed although its first step already lowered the memory'
   assert.equal(stayQuiet(schedule, 60_000, restBytes).length, 5)
 })
 
-test('no step runs in a busy tick, and an interrupted release is repeated', () => {
-  fc.assert(
+test('no step runs in a busy tick, and an interrupted release is repeated', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.nat(12), { minLength: 1 }), (pauses) => {
       const schedule = atRest()
       let bytes = restBytes

@@ -22,7 +22,7 @@ await elapse(100, 'normal operation before the hang')
 if (isMainThread) process.stdout.write('ready\n')
 if (who === (isMainThread ? 'main' : 'worker')) {
   if (how === 'waits') block()
-  for (let sent = 0, beganMs = performance.now(); ; )
+  for (let sent = 0, beganMs = performance.now(); ;)
     if (how === 'floods the main thread' && sent < 5 * (performance.now() - beganMs))
       parentPort?.postMessage(sent++)
 }

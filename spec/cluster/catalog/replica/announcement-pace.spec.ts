@@ -56,7 +56,7 @@ describe('announcement throttling', () => {
     assert.equal(pace.waitMs(nowMs + 4_000, never, middle), 25)
   })
 
-  it('stays within its limits and never overestimates the rate, for any arrival pattern', () => {
+  it('stays within its limits and never overestimates the rate, for any arrival pattern', async () => {
     const property = fc.property(fc.array(fc.nat(5_000), { maxLength: 300 }), (pauses) => {
       const pace = new AnnouncementPace()
       let nowMs = startMs
@@ -69,7 +69,7 @@ describe('announcement throttling', () => {
         assert.ok(pace.waitMs(nowMs, nowMs, middle) >= 50)
       }
     })
-    fc.assert(property)
+    await fc.assert(property)
   })
 
   it('limits 10,000 constantly changing nodes to a rate that one core can process', () => {

@@ -123,8 +123,8 @@ describe('any sequence of store changes', () => {
     'with excluded images': new OfferFilter({ excluded: [/x\/y:2$/, /^docker\.io\/x\/z:/] }),
   }
   for (const [name, filter] of Object.entries(filters))
-    it(`produces offers and deltas that match a full scan, ${name}`, () => {
-      fc.assert(
+    it(`produces offers and deltas that match a full scan, ${name}`, async () => {
+      await fc.assert(
         fc.property(fc.array(anyChange, { maxLength: 25 }), (changes) => {
           const local = new AnnouncedStore(filter)
           const view = new StoreView()

@@ -39,9 +39,9 @@ const cluster = fc.record({
 })
 
 describe('queries across inventories', () => {
-  it('image holders are the live nodes that have at least one complete digest set', () => {
+  it('image holders are the live nodes that have at least one complete digest set', async () => {
     const ways = fc.array(fc.array(number, { minLength: 1, maxLength: 4 }), { maxLength: 3 })
-    fc.assert(
+    await fc.assert(
       fc.property(cluster, ways, ({ held, gone }, wanted) => {
         const expected = held.flatMap((numbers, index) =>
           !gone.has(index) && wanted.some((way) => way.every((each) => numbers.includes(each)))
@@ -54,8 +54,8 @@ describe('queries across inventories', () => {
     )
   })
 
-  it('sole digests are those that no other live node holds', () => {
-    fc.assert(
+  it('sole digests are those that no other live node holds', async () => {
+    await fc.assert(
       fc.property(cluster, ({ held, gone }) => {
         const state = replicaOf(held, gone)
         const expected = digests.filter(

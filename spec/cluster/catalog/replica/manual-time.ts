@@ -13,7 +13,7 @@ export class ManualTime {
   readonly #due = new Set<{ readonly atMs: number; readonly run: () => void }>()
 
   async pass(durationMs: number, each: () => void = () => undefined): Promise<void> {
-    for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + durationMs; this.nowMs < endMs;) {
       this.nowMs += stepMs
       each()
       for (const timer of [...this.#due]) {

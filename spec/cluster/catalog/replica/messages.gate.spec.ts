@@ -71,12 +71,12 @@ describe('delta encoding', () => {
     assert.equal(decodeDelta(new FieldWriter().uint(1, 1).finishVersioned()), 'malformed')
   })
 
-  it('decodes or cleanly rejects truncated and random input', () => {
+  it('decodes or cleanly rejects truncated and random input', async () => {
     const { bytes } = sample()
     for (let length = 0; length < bytes.length; length += 1) {
       decodesOrRefuses(() => decodeDelta(bytes.subarray(0, length)))
     }
-    fc.assert(
+    await fc.assert(
       fc.property(fc.uint8Array({ maxLength: 300 }), fc.nat(), (noise, at) => {
         decodesOrRefuses(() => decodeDelta(Buffer.concat([Uint8Array.of(1), noise])))
         const flipped = Uint8Array.from(bytes)
@@ -137,7 +137,7 @@ describe('synchronization requests and responses', () => {
     })
   })
 
-  it('that are truncated or random are refused with one error', () => {
+  it('that are truncated or random are refused with one error', async () => {
     const all = [...requests.map(encodeRequest), ...answers.map(encodeAnswer)]
     for (const bytes of all) {
       for (let length = 0; length < bytes.length; length += 1) {
@@ -146,7 +146,7 @@ describe('synchronization requests and responses', () => {
         decodesOrRefuses(() => readInventories([bytes.subarray(0, length)]))
       }
     }
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 200 }),
         fc.constantFrom(...all),

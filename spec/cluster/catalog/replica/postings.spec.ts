@@ -9,9 +9,9 @@ import { fc } from '../../../support/fast-check.ts'
 import { digestOf } from './support.ts'
 
 describe('a table of keys', () => {
-  it('behaves like a map under insertion and removal', () => {
+  it('behaves like a map under insertion and removal', async () => {
     const key = (number: number) => digestToBytes(digestOf(`key ${number}`))
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(fc.tuple(fc.boolean(), fc.nat({ max: 400 })), { maxLength: 800 }),
         fc.integer(),
@@ -75,9 +75,9 @@ describe('postings', () => {
     return { postings: new Postings(table), id: table.intern(digestToBytes(digestOf('x'))) }
   }
 
-  it('store small, large, dense and sparse sets of origins', () => {
+  it('store small, large, dense and sparse sets of origins', async () => {
     const origin = fc.oneof(fc.nat({ max: 40 }), fc.nat({ max: 65_534 }), fc.integer({ min: 900, max: 1200 }))
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.array(origin, { maxLength: 400 }),
         fc.array(origin, { maxLength: 60 }),

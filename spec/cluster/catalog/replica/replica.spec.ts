@@ -67,10 +67,10 @@ const anyAction = fc.record({
 })
 
 describe('the replica', () => {
-  it('matches a map-based model under loss, duplication, delay, outages, removals and fetches', () => {
+  it('matches a map-based model under loss, duplication, delay, outages, removals and fetches', async () => {
     const identities = Array.from({ length: originCount }, (_, index) => makeIdentity(`model ${index}`))
     const self = makeIdentity('self').peerId
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(anyAction, { maxLength: 120 }), (actions) => {
         const state = createReplicaState(registry, self, 5)
         const origins = identities.map((identity) => new TestOrigin(identity))

@@ -20,9 +20,9 @@ it('a search compares the complete prefix of a digest', () => {
   assert.deepEqual(find(digests[0]?.slice(0, -1)).sort(), digests.slice(0, 2))
 })
 
-it('finds exactly the present pairs after any additions and removals', () => {
+it('finds exactly the present pairs after any additions and removals', async () => {
   const pairs = Array.from({ length: 90 }, (_, at) => tagPair(`app-${at % 2}`, `${at % 5}`, digestOf(at % 9)))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom(...pairs), { maxLength: 200, size: 'max' }), (toggled) => {
       const [index, present] = [new TagIndex(1), new Set<object>()]
       for (const pair of toggled) {

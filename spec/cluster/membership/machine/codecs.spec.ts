@@ -62,7 +62,7 @@ const decoders: Record<string, (bytes: Uint8Array) => unknown> = {
 }
 const codes = ['WIRE_MALFORMED', 'FRAME_TOO_LARGE']
 
-test('every decoder returns a value or a coded error for random input', () => {
+test('every decoder returns a value or a coded error for random input', async () => {
   for (const [name, decode] of Object.entries(decoders)) {
     const property = fc.property(fc.uint8Array({ maxLength: 1500 }), fc.boolean(), (bytes, isVersioned) => {
       if (isVersioned && bytes.length > 0) bytes[0] = 1
@@ -72,11 +72,11 @@ test('every decoder returns a value or a coded error for random input', () => {
         assert.ok(error instanceof StarlingError && codes.includes(error.code), `${name}: ${error}`)
       }
     })
-    fc.assert(property, { numRuns: 300 })
+    await fc.assert(property, { numRuns: 300 })
   }
 })
 
-test('messages round-trip and fit 13 updates with four accusers or 16 with one, each within 80 bytes', () => {
+test('messages round-trip and fit 13 updates with four accusers or 16 with one, each within 80 bytes', async () => {
   const message = fc.record(
     {
       type: fc.integer({ min: 1, max: 15 }),
@@ -88,7 +88,9 @@ test('messages round-trip and fit 13 updates with four accusers or 16 with one, 
     },
     { noNullPrototype: true },
   )
-  fc.assert(fc.property(message, (value) => assert.deepEqual(decodeMessage(encodeMessage(value)), value)))
+  await fc.assert(
+    fc.property(message, (value) => assert.deepEqual(decodeMessage(encodeMessage(value)), value)),
+  )
   const largest = (accusers: number): MemberUpdate => ({
     shortId: 'ff'.repeat(8),
     incarnation: 2 ** 32 - 1,
@@ -204,9 +206,9 @@ test('a record over 600 bytes fails with a hint on how to shorten it', () => {
   assert.throws(() => readRecord(new Uint8Array(601)), { code: 'FRAME_TOO_LARGE' })
 })
 
-test('addresses round-trip in RFC 5952 format', () => {
-  fc.assert(fc.property(fc.ipV4(), (host) => assert.equal(unpackAddress(packAddress(host)), host)))
-  fc.assert(
+test('addresses round-trip in RFC 5952 format', async () => {
+  await fc.assert(fc.property(fc.ipV4(), (host) => assert.equal(unpackAddress(packAddress(host)), host)))
+  await fc.assert(
     fc.property(fc.ipV6(), (host) => {
       const text = unpackAddress(packAddress(host))
       assert.deepEqual(packAddress(text), packAddress(host))

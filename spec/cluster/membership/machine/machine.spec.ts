@@ -297,7 +297,7 @@ test('removes all state of a dead member after a day', () => {
   assert.equal(bench.machine.gauges().members, 2)
 })
 
-test('never throws on random, truncated or altered messages', () => {
+test('never throws on random, truncated or altered messages', async () => {
   const bench = new Bench(3)
   const from = bench.members[0]!
   const updates = [bench.update(from, 'suspect', 1, { accusers: [from.shortId], refused: 1 })]
@@ -311,11 +311,11 @@ test('never throws on random, truncated or altered messages', () => {
   })
   const feed = (body: Uint8Array) =>
     bench.step({ type: 'message', from: from.record.peerId, body, replyTo: undefined })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 1300 }), (body) => void feed(body)),
     { numRuns: 500 },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(valid.length - 1), fc.nat(255), (at, value) => {
       feed(valid.subarray(0, at))
       const changed = Uint8Array.from(valid)

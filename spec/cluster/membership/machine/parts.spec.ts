@@ -22,11 +22,11 @@ test('a suspicion lasts six times its minimum without confirmation, and its mini
   assert.equal(suspicionTimeoutMs(2, 0, defaultSettings), 2000)
 })
 
-test('rounds a deadline up slightly to a shared timer step', () => {
+test('rounds a deadline up slightly to a shared timer step', async () => {
   const stepMs = 20
   const isShared = new Set(Array.from({ length: 1000 }, (_, index) => dueStep(0, 10_000 + index)))
   assert.equal(isShared.size, 3)
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(10 ** 9), fc.integer({ min: -1000, max: 60_000 }), (nowMs, waitMs) => {
       const lateMs = dueStep(nowMs, nowMs + waitMs) * stepMs - nowMs - Math.max(0, waitMs)
       assert.ok(lateMs >= 0 && lateMs < Math.max(stepMs, waitMs / 20 + 1), `${lateMs} ms late`)
@@ -34,12 +34,12 @@ test('rounds a deadline up slightly to a shared timer step', () => {
   )
 })
 
-test('updates are totally ordered, so their arrival order does not matter', () => {
+test('updates are totally ordered, so their arrival order does not matter', async () => {
   const update = fc.record(
     { incarnation: fc.nat(3), state: fc.constantFrom(...memberStates) },
     { noNullPrototype: true },
   )
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(update, { minLength: 1, maxLength: 6 }), fc.nat(), (all, seed) => {
       const settle = (list: typeof all) =>
         list.reduce((known, next) => (overrides(next, known) ? next : known))
@@ -101,9 +101,9 @@ test('local health extends timeouts and stays within its limits', () => {
   assert.equal(health.stretch(500), 4500)
 })
 
-test('the table tracks live members through every state change', () => {
+test('the table tracks live members through every state change', async () => {
   const records = Array.from({ length: 8 }, () => makeSigned())
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(fc.nat(7), fc.constantFrom(...memberStates))), (changes) => {
       const table = new MemberTable()
       const members = records.map((signed) => table.add(signed, 'alive', 1, 0))

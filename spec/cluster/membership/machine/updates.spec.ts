@@ -54,9 +54,9 @@ const update: fc.Arbitrary<MemberUpdate> = fc
     ...(accusers.length === 0 ? {} : { accusers: accusers.map(shortIdAt), refused }),
   }))
 
-test('member state is encoded in the update wire format', () => {
+test('member state is encoded in the update wire format', async () => {
   let accusers = 0
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(update, { maxLength: 12 }), (updates) => {
       const machine = makeMachine()
       const head = { type: messageType.ping, sequence: 1, incarnation: 2, hash: reporter.hash }

@@ -8,7 +8,7 @@ import { fc } from '../../../support/fast-check.ts'
 const read = (text: string) => StepInput.read(Readable.from([Buffer.from(text)]))
 
 it("a step receives any text unchanged, and rejects the plugin's input if it is truncated", async () => {
-  const property = fc.asyncProperty(fc.string({ unit: 'binary' }), fc.nat(), async (image, cut) => {
+  const property = fc.property(fc.string({ unit: 'binary' }), fc.nat(), async (image, cut) => {
     const message = { image: `${image}\nend\n`, digests: [] }
     const text = `node-1 ${formatMessage('removal', message)}end\n`
     assert.deepEqual((await read(text)).from('removal'), [['node-1', message]])
@@ -17,10 +17,10 @@ it("a step receives any text unchanged, and rejects the plugin's input if it is 
   await fc.assert(property, { numRuns: 30 })
 })
 
-it('arbitrary data is neither a message nor an import record', () => {
+it('arbitrary data is neither a message nor an import record', async () => {
   const property = fc.property(fc.oneof(fc.json(), fc.string()), (text) => {
     assert.throws(() => new StepInput(`node-1 build ${text}`).all('build'), { code: 'WIRE_MALFORMED' })
     assert.equal(parseImportRecord(text), undefined)
   })
-  fc.assert(property, { numRuns: 30 })
+  await fc.assert(property, { numRuns: 30 })
 })

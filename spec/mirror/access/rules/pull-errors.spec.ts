@@ -63,8 +63,8 @@ const causes = (text: string, host = 'r.test') => [
   `pulling from host ${host} failed with status code [manifests main]: ${text}`,
 ]
 
-it('decides by the status alone, whatever its reason phrase', () => {
-  fc.assert(
+it('decides by the status alone, whatever its reason phrase', async () => {
+  await fc.assert(
     fc.property(phrases, (phrase) => {
       for (let code = 400; code <= 600; code++)
         for (const cause of causes(`${code} ${phrase}`))
@@ -73,8 +73,8 @@ it('decides by the status alone, whatever its reason phrase', () => {
   )
 })
 
-it('takes no reason phrase of another host or image for an error of the registry', () => {
-  fc.assert(
+it('takes no reason phrase of another host or image for an error of the registry', async () => {
+  await fc.assert(
     fc.property(phrases, (phrase) => {
       for (const cause of causes(`500 ${phrase}`, 'other.test')) assert.equal(accepts(errorOf(cause)), false)
       for (const cause of causes(`500 ${phrase}`))
@@ -83,8 +83,8 @@ it('takes no reason phrase of another host or image for an error of the registry
   )
 })
 
-it('finds no server error behind any other text', () => {
-  fc.assert(
+it('finds no server error behind any other text', async () => {
+  await fc.assert(
     fc.property(fc.string({ minLength: 1 }), fc.string({ unit: 'binary' }), (prefix, phrase) => {
       assert.equal(accepts(prefix + failure), false)
       assert.equal(accepts(errorOf(status(`401 ${phrase}${failure}`))), false)

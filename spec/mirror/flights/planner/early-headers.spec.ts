@@ -44,7 +44,7 @@ test('a download that was requeued twice still gets early headers', () => {
   assert.equal(emptyResponses(['defer', 'defer', 'wait', 'wait'], false), 3)
 })
 
-test('requeues and early headers never add up to the four breaks that fail a pull', () => {
+test('requeues and early headers never add up to the four breaks that fail a pull', async () => {
   const steps = fc.array(fc.constantFrom('defer' as const, 'wait' as const), { minLength: 4, maxLength: 8 })
   // Containerd counts the end of the body before a resume as the first break.
   const property = fc.property(
@@ -52,5 +52,5 @@ test('requeues and early headers never add up to the four breaks that fail a pul
     fc.boolean(),
     (all, isResume) => emptyResponses(all, isResume) + Number(isResume) < 4,
   )
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })

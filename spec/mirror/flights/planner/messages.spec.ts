@@ -76,8 +76,8 @@ const messages: fc.Arbitrary<FlightMessage> = fc.oneof(
   ),
 )
 
-test('every message fits in a datagram and survives a round trip', () => {
-  fc.assert(
+test('every message fits in a datagram and survives a round trip', async () => {
+  await fc.assert(
     fc.property(messages, (message) => {
       const body = encodeFlightMessage(message)
       assert.ok(body.length <= maxDatagramBodySizeBytes)
@@ -107,8 +107,8 @@ test('the largest status fits in a datagram', () => {
   })
 })
 
-test('a damaged message is decoded, ignored or rejected with a coded error', () => {
-  fc.assert(
+test('a damaged message is decoded, ignored or rejected with a coded error', async () => {
+  await fc.assert(
     fc.property(messages, fc.nat(400), fc.nat(255), (message, at, value) => {
       const body = encodeFlightMessage(message)
       body[at % body.length] = value

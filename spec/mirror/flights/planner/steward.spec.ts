@@ -218,7 +218,7 @@ test('expires participants that stop reporting', () => {
   assert.equal(steward.size, 0)
 })
 
-test('any event sequence yields no cycle, respects the fan-out limit and leaves no state behind', () => {
+test('any event sequence yields no cycle, respects the fan-out limit and leaves no state behind', async () => {
   const step = fc.record({
     who: fc.nat(14),
     what: fc.constantFrom('claim', 'claim', 'claim', 'lost', 'progress', 'gone', 'wrong', 'dead', 'tick'),
@@ -227,7 +227,7 @@ test('any event sequence yields no cycle, respects the fan-out limit and leaves 
     sizeBytes: fc.constantFrom(undefined, 100, 8 * mib, 200 * mib),
     afterMs: fc.nat(1500),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
       const steward = new Steward(settings)
       let nowMs = 0

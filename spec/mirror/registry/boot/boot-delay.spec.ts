@@ -17,7 +17,7 @@ function play(layers: readonly number[], linkRate: number, registryRate = assume
     delay.requested(nowMs)
     if (delay.isTooLate(registryRate)) return { isEnded: true, nowMs, bytes }
     delay.started(nowMs)
-    for (let sent = 0; sent < sizeBytes; ) {
+    for (let sent = 0; sent < sizeBytes;) {
       const step = Math.min(sizeBytes - sent, linkRate / 2)
       ;[sent, bytes, nowMs] = [sent + step, bytes + step, nowMs + (step * 1000) / linkRate]
       delay.progressed(sent, alone, nowMs)
@@ -27,10 +27,10 @@ function play(layers: readonly number[], linkRate: number, registryRate = assume
   return { isEnded: false, nowMs, bytes }
 }
 
-it('no pull is more than a tick later than the limit, and one that is on time is never ended', () => {
+it('no pull is more than a tick later than the limit, and one that is on time is never ended', async () => {
   const layers = fc.array(fc.integer({ min: 1000, max: 500 * mebibyte }), { minLength: 1, maxLength: 30 })
   const rate = fc.integer({ min: 17, max: 27 }).map((power) => 2 ** power)
-  fc.assert(
+  await fc.assert(
     fc.property(layers, rate, rate, (sizes, linkRate, registryRate) => {
       const { isEnded, nowMs, bytes } = play(sizes, linkRate, registryRate)
       assert.ok(nowMs - (bytes * 1000) / registryRate <= 5500)

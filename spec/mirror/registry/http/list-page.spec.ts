@@ -42,8 +42,8 @@ test('limits the page size even if the client sets no limit', () => {
   assert.match(link ?? '', /rel="next"/)
 })
 
-test('following the links returns every name once, in order', () => {
-  fc.assert(
+test('following the links returns every name once, in order', async () => {
+  await fc.assert(
     fc.property(
       fc.uniqueArray(fc.string({ minLength: 1, maxLength: 5 }), { maxLength: 30 }),
       fc.integer({ min: 1, max: 7 }),

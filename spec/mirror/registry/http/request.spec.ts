@@ -112,8 +112,8 @@ test('recognizes a peer request by its header or query parameter', () => {
   assert.equal(fromPeer('/v2/?hop=0'), false)
 })
 
-test('any request target is either parsed or refused with a client error', () => {
-  fc.assert(
+test('any request target is either parsed or refused with a client error', async () => {
+  await fc.assert(
     fc.property(
       fc.constantFrom('GET', 'HEAD', 'PUT', 'BREW'),
       fc.oneof(

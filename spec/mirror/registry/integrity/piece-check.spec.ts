@@ -35,8 +35,8 @@ function checkOf(start: number, end: number): PieceCheck {
   return new PieceCheck(body, map, edges)
 }
 
-test('a map is independent of chunk boundaries and survives encoding', () => {
-  fc.assert(
+test('a map is independent of chunk boundaries and survives encoding', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: 50_000, max: 3_000_000 }), (chunkSize) => {
       const made = mapOf(blob, chunkSize) as ChunkMap
       const decoded = decodeChunkMap(encodeChunkMap(made), digest)
@@ -52,9 +52,9 @@ test('produces no map for data that does not match the digest', () => {
   assert.equal(mapOf(other), undefined)
 })
 
-test('rejects arbitrary bytes as a chunk map', () => {
+test('rejects arbitrary bytes as a chunk map', async () => {
   const good = Buffer.from(encodeChunkMap(map))
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(good.length - 1), fc.integer({ min: 1, max: 255 }), (at, change) => {
       const bad = Buffer.from(good)
       bad[at] = (bad[at] ?? 0) ^ change
@@ -80,8 +80,8 @@ const scenario = fc.record({
   flips: fc.array(fc.nat(sizeBytes - 1), { maxLength: 4 }),
 })
 
-test('releases each correct byte exactly once for any corruption and chunking', () => {
-  fc.assert(
+test('releases each correct byte exactly once for any corruption and chunking', async () => {
+  await fc.assert(
     fc.property(scenario, ({ range, whole, chunks, flips }) => {
       const [start, end] = whole ? [0, sizeBytes - 1] : [Math.min(...range), Math.max(...range)]
       const check = checkOf(start, end)

@@ -126,7 +126,7 @@ const deeds = fc.array(deed, { minLength: 1, maxLength: 3 })
 
 test('never completes a corrupt body, reports each attempt once, and succeeds with one honest holder', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(deeds, { minLength: 0, maxLength: 3 }), fc.nat(3), async (others, place) => {
+    fc.property(fc.array(deeds, { minLength: 0, maxLength: 3 }), fc.nat(3), async (others, place) => {
       const holders = others.toSpliced(place, 0, [{ does: 'gives all' }])
       const { result, running, got } = await pull(holders)
       assert.equal(result.outcome, 'finished')
@@ -143,7 +143,7 @@ test('terminates without an honest holder, and never reports corrupt data as fin
     { minLength: 1, maxLength: 2 },
   )
   await fc.assert(
-    fc.asyncProperty(fc.array(dishonest, { minLength: 1, maxLength: 2 }), async (holders) => {
+    fc.property(fc.array(dishonest, { minLength: 1, maxLength: 2 }), async (holders) => {
       const { result, running, got } = await pull(holders)
       if (result.outcome === 'finished') assert.ok(got.equals(body))
       else assert.equal(got.length, 0, 'a small body is checked before it leaves')

@@ -18,9 +18,9 @@ function readAll(passing: RecentBytes, offset: number, length = ringBytes): Buff
   return target.subarray(0, passing.find(digest)?.read(target, offset) ?? 0)
 }
 
-test('retains exactly the most recent bytes for any chunking', () => {
+test('retains exactly the most recent bytes for any chunking', async () => {
   const chunks = fc.array(fc.uint8Array({ minLength: 1, maxLength: 2500 }), { maxLength: 12 })
-  fc.assert(
+  await fc.assert(
     fc.property(chunks, fc.nat(5000), fc.nat(5000), (parts, start, offset) => {
       const passing = new RecentBytes(createRecentBytesMemory(2, ringBytes), 0)
       const writer = passing.open(digest, start, 100_000)

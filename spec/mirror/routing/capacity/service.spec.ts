@@ -98,9 +98,9 @@ test('a node sends data only to a leader that it is testing', async () => {
   assert.deepEqual(await setUp().request({ type: 'fill', bytesPerSecond: rate }), [])
 })
 
-test('a damaged message is rejected, or decodes to a valid one', () => {
+test('a damaged message is rejected, or decodes to a valid one', async () => {
   const valid = encodeCapacity({ type: 'passed', bytesPerSecond: rate })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 1, max: valid.length }), fc.uint8Array({ maxLength: 16 }), (kept, rest) => {
       try {
         const message = decodeCapacity(Buffer.concat([valid.subarray(0, kept), rest]))

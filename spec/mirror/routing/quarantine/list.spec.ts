@@ -59,13 +59,13 @@ test('limits the number of records', () => {
   assert.equal(list.has(peer(`node-${maxRecords + 49}`).peerId, 5000), true)
 })
 
-test('lists exactly the unexpired, unreleased peers after any sequence of operations', () => {
+test('lists exactly the unexpired, unreleased peers after any sequence of operations', async () => {
   const step = fc.record({
     what: fc.constantFrom('add', 'release'),
     who: fc.constantFrom('a', 'b', 'c'),
     waitMs: fc.integer({ min: 0, max: 2 * dayMs }),
   })
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
       const list = new QuarantineList()
       let nowMs = 1

@@ -29,24 +29,24 @@ function required(pull: Pull, scale = 1): number {
   return breakEvenRate(evidence, pull.costMs)
 }
 
-test('scaling all rates and sizes scales the required rate', () => {
+test('scaling all rates and sizes scales the required rate', async () => {
   // Powers of two keep the arithmetic exact.
   const scales = fc.integer({ min: -8, max: 8 }).map((exponent) => 2 ** exponent)
-  fc.assert(
+  await fc.assert(
     fc.property(pulls, scales, (pull, scale) => required(pull, scale) === scale * required(pull)),
     { seed: 1 },
   )
 })
 
-test('an alternative must beat the recent rate of all sharers, apart from steps that may have arrived earlier', () => {
+test('an alternative must beat the recent rate of all sharers, apart from steps that may have arrived earlier', async () => {
   const property = fc.property(pulls, (pull) => {
     const recentRate = (pull.history.slice(-4).reduce((sum, bytes) => sum + bytes) - 3 * pull.unseenBytes) / 2
     return required(pull) >= pull.sharers * recentRate
   })
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })
 
-test('a higher cost or less remaining data never lowers the required rate', () => {
+test('a higher cost or less remaining data never lowers the required rate', async () => {
   const property = fc.property(pulls, (pull) => {
     const others = [
       { ...pull, costMs: 2 * pull.costMs },
@@ -54,7 +54,7 @@ test('a higher cost or less remaining data never lowers the required rate', () =
     ]
     return others.every((other) => required(other) >= required(pull))
   })
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })
 
 test('no rate suffices before a complete window, or for a pull that ends within the cost of moving', () => {

@@ -56,7 +56,7 @@ test('offers only the local holders for stripes', async () => {
   assert.match(await node.sourceOf('layer'), /^near\d near\d(?: \(far\d\)){4}$/)
 })
 
-test('lists every holder exactly once for any random sequence', () => {
+test('lists every holder exactly once for any random sequence', async () => {
   const standing = fc.record({
     isNear: fc.boolean(),
     running: fc.nat(3),
@@ -68,7 +68,7 @@ test('lists every holder exactly once for any random sequence', () => {
     const found = orderCandidates(holders, { next: () => chances[count++ % chances.length] ?? 0 })
     return found.length === holders.length && holders.every((holder) => found.includes(holder))
   })
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })
 
 test('balances requests across equal holders, and counts each until it ends', async () => {

@@ -35,17 +35,17 @@ const messages = fc.record(
 )
 const sentMs = 2 ** 30
 
-test('a message survives its encoding, and its samples keep their age on another clock', () => {
+test('a message survives its encoding, and its samples keep their age on another clock', async () => {
   const property = fc.property(messages, fc.nat(), (message, aheadMs) => {
     const bytes = encodeRates(message, sentMs)
     assert.ok(bytes.length <= maxMessageSizeBytes)
     const moved = message.samples.map((sample) => ({ ...sample, endMs: sample.endMs + aheadMs }))
     assert.deepEqual(decodeRates(bytes, sentMs + aheadMs), { ...message, samples: moved })
   })
-  fc.assert(property, { seed: 1 })
+  await fc.assert(property, { seed: 1 })
 })
 
-test('a damaged message is decoded within its limits, or rejected with a code', () => {
+test('a damaged message is decoded within its limits, or rejected with a code', async () => {
   const edits = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { minLength: 1, maxLength: 4 })
   const property = fc.property(messages, edits, fc.nat(20), (message, changes, cutBytes) => {
     const bytes = Uint8Array.from(encodeRates(message, sentMs))
@@ -57,5 +57,5 @@ test('a damaged message is decoded within its limits, or rejected with a code', 
       if (!(error instanceof StarlingError)) throw error
     }
   })
-  fc.assert(property, { seed: 1, numRuns: 2000 })
+  await fc.assert(property, { seed: 1, numRuns: 2000 })
 })

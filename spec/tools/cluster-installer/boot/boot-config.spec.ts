@@ -316,12 +316,12 @@ it('prints a patch for Talos, which keeps layers if its version has a document f
   }
 })
 
-it('accepts only addresses that need no quoting', () => {
+it('accepts only addresses that need no quoting', async () => {
   assert.deepEqual(parseBootAddress('FD00:0::5'), { host: 'fd00::5', port: undefined })
   for (const text of ['', '0.0.0.0', 'a:0', 'a:70000', 'https://a', 'a/b', "a'b", '10.0.0.256', 'a\n'])
     assert.throws(() => parseBootAddress(text), { code: 'USAGE' }, text)
   const characters = fc.constantFrom(...'aF1.:[]-%$"\'|&\\\n ')
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: characters, maxLength: 8 }), (text) => {
       try {
         return /^[a-z0-9.:-]+$/.test(parseBootAddress(text).host)

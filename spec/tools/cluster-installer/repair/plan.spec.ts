@@ -147,38 +147,42 @@ describe('the order of repairs', () => {
   const failure = (code: RepairFailure['code']) => ({ code, detail: '' })
   const placeOf = ({ user }: RepairAttempt) => `${user.node}/${user.pod.metadata.namespace}`
 
-  it('downloads each layer once, with one pod on each of at most four nodes', () => {
+  it('downloads each layer once, with one pod on each of at most four nodes', async () => {
     const images = fc.array(fc.tuple(fc.subarray(['x', 'y', 'z']), fc.constantFrom(...'abcdef')), {
       maxLength: 12,
     })
-    fc.assert(
-      fc.property(images, fc.infiniteStream(fc.nat()), (specs, choices) => {
-        const all = specs.map(([bases, node], index) =>
-          incomplete(`app${index}`, [...bases, `own ${index}`], node),
-        )
-        const queue = new RepairQueue(all)
-        const running: { attempt: RepairAttempt; layers: IncompleteImage['layers'] }[] = []
-        let bytes = 0
-        for (let left = all.length; left > 0; left--) {
-          for (let attempt = queue.take(); attempt !== undefined; attempt = queue.take()) {
-            const restored = queue.restoredOf(attempt.image)
-            running.push({
-              attempt,
-              layers: attempt.image.layers.filter(({ digest }) => !restored.includes(digest)),
-            })
+    await fc.assert(
+      fc.property(
+        images,
+        fc.iterator(fc.nat(), { minLength: Number.POSITIVE_INFINITY }),
+        (specs, choices) => {
+          const all = specs.map(([bases, node], index) =>
+            incomplete(`app${index}`, [...bases, `own ${index}`], node),
+          )
+          const queue = new RepairQueue(all)
+          const running: { attempt: RepairAttempt; layers: IncompleteImage['layers'] }[] = []
+          let bytes = 0
+          for (let left = all.length; left > 0; left--) {
+            for (let attempt = queue.take(); attempt !== undefined; attempt = queue.take()) {
+              const restored = queue.restoredOf(attempt.image)
+              running.push({
+                attempt,
+                layers: attempt.image.layers.filter(({ digest }) => !restored.includes(digest)),
+              })
+            }
+            assert.ok(running.length <= 4)
+            assert.equal(new Set(running.map(({ attempt }) => attempt.user.node)).size, running.length)
+            const { attempt, layers } =
+              running.splice((choices.next().value ?? assert.fail()) % running.length, 1)[0] ?? assert.fail()
+            bytes += 10 * layers.length
+            queue.finish(attempt, layers, undefined)
           }
-          assert.ok(running.length <= 4)
-          assert.equal(new Set(running.map(({ attempt }) => attempt.user.node)).size, running.length)
-          const { attempt, layers } =
-            running.splice(choices.next().value % running.length, 1)[0] ?? assert.fail()
-          bytes += 10 * layers.length
-          queue.finish(attempt, layers, undefined)
-        }
-        assert.equal(
-          bytes,
-          registryBytes(all).reduce((sum, one) => sum + one, 0),
-        )
-      }),
+          assert.equal(
+            bytes,
+            registryBytes(all).reduce((sum, one) => sum + one, 0),
+          )
+        },
+      ),
     )
   })
 

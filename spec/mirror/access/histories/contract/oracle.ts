@@ -14,12 +14,7 @@ import {
 
 /** `unavailable`: an import, or a public image that the cluster holds, has failed because the registry does not serve it. */
 export type Violation =
-  | 'failed-pull'
-  | 'wrong-image'
-  | 'leak'
-  | 'unavailable'
-  | 'wrong-error'
-  | 'costly-failure'
+  'failed-pull' | 'wrong-image' | 'leak' | 'unavailable' | 'wrong-error' | 'costly-failure'
 
 /** The build that a pull has returned, or undefined if it has failed. */
 export type Outcome = number | undefined

@@ -160,7 +160,7 @@ export function* randomTagSteps(rng: Rng): Generator<Step> {
   const name = { repository: pick([...repositories, 'open/web'] as const), tag: pick(tags) }
   if (rng.next() < 0.2) yield { type: 'load', ...name, node: 0, by: 'earlier' }
   yield { type: 'push', ...name, build: 0 }
-  for (let isUp = true; ; ) {
+  for (let isUp = true; ;) {
     const [node, chance] = [pick([0, 1]), rng.next()]
     if (chance < 0.33)
       yield { type: 'pull', ...name, node, hasCredentials: rng.next() < 0.6, isAbandoned: rng.next() < 0.3 }
@@ -183,7 +183,7 @@ export function* randomKeepSteps(rng: Rng): Generator<Step> {
   const name = { repository: pick([...repositories, 'open/web'] as const), tag: pick(tags) }
   const { repository } = name
   const pushed: number[] = []
-  for (let isUp = true; ; ) {
+  for (let isUp = true; ;) {
     const [node, chance] = [pick([0, 1]), pushed.length === 0 ? 0 : rng.next()]
     if (chance < 0.2) {
       const build = pick([0, 1, 2, builds.restricted])

@@ -48,7 +48,7 @@ function forEachMix(
     rangeAt: percent,
     isRegistryUp: fc.boolean(),
   })
-  const property = fc.asyncProperty(plan, async ({ sizeBytes, range, rangeAt, ...rest }) => {
+  const property = fc.property(plan, async ({ sizeBytes, range, rangeAt, ...rest }) => {
     const at = Math.floor((sizeBytes * rangeAt) / 100)
     const ranges = {
       resume: `${at}-`,
@@ -64,7 +64,11 @@ function forEachMix(
     if (run.result?.verified) assert.ok(run.sink.isCorrect, 'corrupt data counts as verified')
     more(mix, run)
   })
-  return fc.assert(property, { numRuns: runCount(50, 100), includeErrorInReport: true })
+  return fc.assert(property, {
+    numRuns: runCount(50, 100),
+    noDefaultPlugins: true,
+    plugins: [fc.defaultReporter({ includeErrorInReport: true })],
+  })
 }
 
 /** Each holder may use up its timeouts, a slow one may send its complete copy, and a busy last source is awaited. */

@@ -25,8 +25,8 @@ test('names the dissenting holders regardless of response order', () => {
   assert.deepEqual(vote, { type: 'agreed', key: 'b', voters: [0, 2], against: [1] })
 })
 
-test('accepts a map only if it has more votes than any other', () => {
-  fc.assert(
+test('accepts a map only if it has more votes than any other', async () => {
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom('a', 'b', 'c'), { maxLength: 9 }), (keys) => {
       const vote = voteOnMaps(keys.map((key, peer) => ({ peer, key })))
       if (vote.type !== 'agreed') return

@@ -13,7 +13,7 @@ const MiB = 2 ** 20
 /** Sizes of all parts of a body from `start` on, in MiB. */
 function partsOf(sizing: PartSizing, body: BodySpan): number[] {
   const sizes: number[] = []
-  for (let from = body.start; from <= body.end; ) {
+  for (let from = body.start; from <= body.end;) {
     const end = partEnd(from, body, sizing)
     sizes.push((end - from + 1) / MiB)
     from = end + 1

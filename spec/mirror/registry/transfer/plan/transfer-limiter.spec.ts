@@ -52,9 +52,9 @@ test('applies the stricter of the per-peer and total rates', () => {
   assert.equal(Math.round(limit.delayMs('b', 1, 0)), 400, 'another one only for those of all')
 })
 
-test('never exceeds the rate plus a short burst', () => {
+test('never exceeds the rate plus a short burst', async () => {
   const asks = fc.array(fc.record({ bytes: fc.nat(100_000), afterMs: fc.nat(500) }), { maxLength: 60 })
-  fc.assert(
+  await fc.assert(
     fc.property(asks, fc.integer({ min: 1000, max: 10_000_000 }), (list, rate) => {
       const cell = singleFlow().charged()
       let nowMs = 0

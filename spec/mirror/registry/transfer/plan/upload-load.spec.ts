@@ -32,11 +32,11 @@ test('a holder need not declare its requests', () => {
   assert.deepEqual(parseUploadLoad('peers=3, limit=5'), { peers: 3, limitBytesPerSecond: 5 })
 })
 
-test('any header yields at least one peer and a limit that is not negative', () => {
+test('any header yields at least one peer and a limit that is not negative', async () => {
   const field = fc.oneof(fc.string(), fc.double().map(String), fc.integer().map(String))
   const property = fc.property(field, field, (peers, limit) => {
     const load = parseUploadLoad(`peers=${peers}, limit=${limit}`)
     return Number.isInteger(load.peers) && load.peers >= 1 && load.limitBytesPerSecond >= 0
   })
-  fc.assert(property, { seed: 1, numRuns: 1000 })
+  await fc.assert(property, { seed: 1, numRuns: 1000 })
 })
