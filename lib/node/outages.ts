@@ -125,7 +125,6 @@ export function createOutages(
     refusals,
     limits: new LimitedPulls({
       isLimited: async (name) => (await isStillLimited(name)) && endsAtLimit(name),
-      limitsEveryLogin: (name) => upstream.limitsEveryLogin(name),
       clock,
     }),
     standalone: {

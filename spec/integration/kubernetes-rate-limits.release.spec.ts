@@ -78,10 +78,16 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
           assert.deepEqual([await backOffsOf(test, pod), await backOffsOf(test, pod)], [1, 0])
         })
 
-        it('a private image starts after one back-off, only in a namespace that has run it', async (test) => {
+        // From 2.1, a pod's status does not show the response of a token service.
+        const isHidden = stage === 'tokens' && series !== '1.7'
+        const outcome = isHidden
+          ? 'fails as without a mirror'
+          : 'starts after one back-off, only in a namespace that has run it'
+        it(`a private image ${outcome}`, async (test) => {
           const pod = { on, repositories: Array(2).fill('private/app'), pullSecrets: ['valid'] } as const
           const owner = { ...pod, namespace: `owner-${stage}` }
-          assert.deepEqual([await backOffsOf(test, owner), await backOffsOf(test, owner)], [1, 0])
+          if (isHidden) await isRefused(owner)
+          else assert.deepEqual([await backOffsOf(test, owner), await backOffsOf(test, owner)], [1, 0])
           await isRefused({ ...pod, namespace: 'guest' })
         })
 

@@ -7,8 +7,8 @@ import { type Denial, denials, type HostStatus, isRateLimit, outcomeOf } from '.
 import { type FinalResponse, RequestFailure, routeTo } from './connections.ts'
 
 export interface LimitDetails {
-  /** Set if the token service has sent the response. */
-  readonly tokenUrl: URL | undefined
+  /** The token service has sent the response. */
+  readonly isOfToken: boolean
   /** The host has demanded a token before it. */
   readonly hasLogin: boolean
   /** Zero without the header. */
@@ -53,7 +53,7 @@ export function errorResponse(
   const response = { host, status, problem: `${routeTo(url)} responded ${status}` }
   if (!isRateLimit(status)) return response
   const limited = {
-    tokenUrl: login === 'failed' ? url : undefined,
+    isOfToken: login === 'failed',
     hasLogin: login !== undefined,
     retryAfterMs: retryAfterMs(headers),
   }

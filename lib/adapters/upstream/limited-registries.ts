@@ -3,18 +3,9 @@ import { type RateLimit, stopsLookups } from '../../base/core/rate-limit.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
-import { isRateLimit, outcomeOf } from './classify.ts'
 import type { ManifestName } from './image-probe.ts'
 
 const maxRegistries = 1_024
-/** It names no account of any user, so its failures lock none. */
-const invalidLogin = `Basic ${btoa('starling-rate-limit-check:invalid')}`
-const loginRequest = {
-  method: 'GET',
-  headers: { accept: 'application/json', authorization: invalidLogin },
-  stepTimeoutMs: 3_000,
-  maxBodySizeBytes: 0,
-} as const
 
 type PulledRepository = Pick<ManifestName, 'registry' | 'repository'>
 const keyOf = ({ registry, repository }: PulledRepository) => `${registry}/${repository}`
@@ -48,14 +39,6 @@ export class LimitedRegistries implements Disposable {
   /** The registries that have a limit. */
   registries(): string[] {
     return [...this.#hosts.keys()].filter((registry) => this.of(registry) !== undefined)
-  }
-
-  /** See `UpstreamReach.limitsEveryLogin`. */
-  limitsEveryLogin(registry: string): Promise<boolean> {
-    return this.#session.limits.limitsEveryLogin(this.#hostsOf(registry), async (host, tokenUrl) => {
-      const { status } = await this.#session.request(host, tokenUrl, loginRequest)
-      return isRateLimit(status) || (outcomeOf({ status }) === 'outage' ? undefined : false)
-    })
   }
 
   /** See `RateLimits.hostsBehind`. */

@@ -10,7 +10,6 @@ import { type HostResponse, hostId, type LimitDetails } from './host-response.ts
 
 /** The time until a recheck is as long as the limit has lasted, within `min` and `max`. `Retry-After` can extend it to `asked`. */
 export const recheckMs = { min: 15_000, max: 60_000, asked: 120_000 }
-const loginValidMs = 60_000
 const maxHosts = 1_024
 const maxRepositories = 256
 
@@ -48,7 +47,6 @@ interface HostLimit {
   /** The last paused request. The recheck repeats it, because the limit may not apply to its repository. */
   paused?: LimitedRequest | undefined
   dueMs: number
-  login?: { untilMs: number; readonly isLimited: Promise<boolean | undefined> }
 }
 
 interface HostRecord {
@@ -139,27 +137,6 @@ export class RateLimits {
     await Promise.allSettled(hosts.flatMap(recheckAt))
   }
 
-  /**
-   * Whether the token service also limits a login that it would refuse. Calls within a minute share one request. A login that is
-   * refused is not repeated during that limit, because a registry may lock out an address after some failed logins.
-   * @param logIn sends that login, and returns whether it is limited, or undefined if the service has failed
-   */
-  async limitsEveryLogin(
-    hosts: readonly UpstreamHost[],
-    logIn: (host: UpstreamHost, tokenUrl: URL) => Promise<boolean | undefined>,
-  ): Promise<boolean> {
-    const [known, nowMs] = [this.#deciding(hosts), this.#clock.monotonicMs()]
-    if (known?.details.tokenUrl === undefined) return false
-    if (known.login === undefined || nowMs >= known.login.untilMs) {
-      const isLimited = logIn(known.response.host, known.details.tokenUrl).catch(() => undefined)
-      known.login = { untilMs: nowMs + loginValidMs, isLimited }
-    }
-    const { login } = known
-    const isLimited = await login.isLimited
-    if (isLimited === false) login.untilMs = Infinity
-    return isLimited === true
-  }
-
   #dueAt(host: UpstreamHost): HostLimit[] {
     const nowMs = this.#clock.monotonicMs()
     return [...this.#recordOf(host).limits.values()].filter(
@@ -188,10 +165,10 @@ export class RateLimits {
   }
 
   #met({ limits }: HostRecord, request: LimitedRequest, limited: HostResponse, details: LimitDetails) {
-    const quota = details.tokenUrl ? 'lookups' : request.quota
+    const quota = details.isOfToken ? 'lookups' : request.quota
     const [known, seenMs] = [limits.get(quota), this.#clock.monotonicMs()]
     const limit: RateLimit = {
-      stage: details.tokenUrl ? 'token' : quota === 'blobs' ? quota : 'manifests',
+      stage: details.isOfToken ? 'token' : quota === 'blobs' ? quota : 'manifests',
       sinceMs: known?.response.limit.sinceMs ?? seenMs,
       ...(quota !== 'lookups' && { isDownloadsOnly: true }),
     }

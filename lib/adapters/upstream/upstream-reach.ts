@@ -34,11 +34,6 @@ export interface UpstreamReach {
   checkTag(name: TagName, options?: TagCheckOptions): Promise<TagCheck>
   /** The rate limit that Starling's own requests have met, unless a later host of the registry works. It sends no request. */
   limitOf(registry: string): RateLimit | undefined
-  /**
-   * Whether the registry's token service limits even an invalid login, so that it can have refused no secret. False without a limit at
-   * that stage. It sends at most one request for each limit and minute, and never rejects.
-   */
-  limitsEveryLogin(name: Pick<TagName, 'registry'>): Promise<boolean>
   /** All of these requests feed it. */
   readonly health: Pick<RegistryHealth, 'list' | 'isFailing' | 'resolved' | 'recheck' | typeof Symbol.dispose>
   /** The registries that are down, with the reasons. */
@@ -53,7 +48,7 @@ export interface UpstreamReachOptions {
   readonly client: Pick<
     RegistryClient,
     'probeRegistry' | 'checkTag' | 'recheckTag' | 'recheckEndpoints' | 'events'
-  > & { readonly limits: Pick<RegistryClient['limits'], 'of' | 'registries' | 'limitsEveryLogin'> }
+  > & { readonly limits: Pick<RegistryClient['limits'], 'of' | 'registries'> }
   /**
    * The result of `isReachable` for a registry that cannot be probed because its hosts are unknown. True with containerd,
    * which by default tries the registry after the mirror.
@@ -180,7 +175,6 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
       void probeRoot(registry).then((result) => record(registry, result, { watchMs }))
     },
     limitOf: (registry) => client.limits.of(registry),
-    limitsEveryLogin: ({ registry }) => client.limits.limitsEveryLogin(registry),
     health,
     unreachable: () =>
       health

@@ -1,20 +1,19 @@
 import { type PodFacts, userIdOf } from '../../base/core/pods.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { LimitedUsers } from './limited-users.ts'
-import { reportedResponse, reportsRateLimit } from './rules/pull-errors.ts'
+import { reportsRateLimit } from './rules/pull-errors.ts'
 import { hasFailedPull, type PulledName } from './rules/pulling-pods.ts'
 
 export interface LimitedPullsOptions {
   /** Whether the last host that containerd reaches limits Starling's own request now. A limit that has ended explains no failure. Never rejects. */
   readonly isLimited: (name: PulledName) => Promise<boolean>
-  /** Whether its token service limits even an invalid login, and so refuses no secret. Never rejects. */
-  readonly limitsEveryLogin: (name: PulledName) => Promise<boolean>
   readonly clock: Clock
 }
 
 /**
  * Decides whether a rate limit explains the failure of a private pull. A limit on Starling's anonymous requests does not, because the
  * registry may still refuse a revoked secret. Neither does a limit on the pod alone, because its author can exhaust any account.
+ * From 2.1, containerd hides the response of a token service behind the mirror's, so a limit there explains no failure.
  */
 export class LimitedPulls {
   readonly #options: LimitedPullsOptions
@@ -37,10 +36,6 @@ export class LimitedPulls {
     const reporting = waiting.filter((pod) => reportsRateLimit(pod, name))
     for (const pod of reporting) this.#reported.add(registry, userIdOf(pod), true)
     const others = waiting.filter((pod) => !reporting.includes(pod))
-    if (others.every((pod) => !hasFailedPull(pod, name) && this.#reported.get(registry, userIdOf(pod))))
-      return true
-    // From 2.1, containerd hides the response of a token service behind the mirror's.
-    if (others.some((pod) => reportedResponse(pod, name) === 'refusal')) return false
-    return this.#options.limitsEveryLogin(name)
+    return others.every((pod) => !hasFailedPull(pod, name) && this.#reported.get(registry, userIdOf(pod)))
   }
 }

@@ -12,7 +12,7 @@ const download = { repository, reference: digest, method: 'GET' } as const
 /** No second entry follows, so the check is never paused. */
 const lastPull = { pull: { hasSecondEntry: false } }
 
-type Step = 'challenge' | 'token' | 'login' | 'HEAD' | 'GET' | 'blob'
+type Step = 'challenge' | 'token' | 'HEAD' | 'GET' | 'blob'
 type Statuses = Partial<Record<Step, number>>
 
 /** A registry with a token service. It responds to each step in `statuses` with that status. */
@@ -20,13 +20,7 @@ async function setUpRegistry(t: TestContext, statuses: Statuses, retryAfter?: st
   const respond: Respond = (response, request) => {
     const { url = '', method, headers } = request
     const content = url.includes('/blobs/') ? 'blob' : (method as Step)
-    const step = url.startsWith('/token')
-      ? headers.authorization
-        ? 'login'
-        : 'token'
-      : headers.authorization
-        ? content
-        : 'challenge'
+    const step = url.startsWith('/token') ? 'token' : headers.authorization ? content : 'challenge'
     const code = url.includes('/private/') && step === 'HEAD' ? 403 : statuses[step]
     if (retryAfter) response.setHeader('retry-after', retryAfter)
     if (code !== undefined) return status(code)(response, request)
@@ -295,25 +289,6 @@ describe('during a rate limit', () => {
       ['down', undefined],
     )
   })
-
-  for (const [statuses, expected, logins] of [
-    [{ token: 429, login: 429 }, true, 1],
-    [{ token: 429, login: 401 }, false, 1],
-    [{ token: 429, login: 503 }, false, 1],
-    [{ HEAD: 429, login: 429 }, false, 0],
-    [{ login: 429 }, false, 0],
-  ] as const)
-    it(`every login is ${expected ? '' : 'not '}limited with ${JSON.stringify(statuses)}`, async (t) => {
-      const { client, check, requests, advance } = await setUpRegistry(t, statuses)
-      await check()
-      requests.length = 0
-      const ask = () => client.limits.limitsEveryLogin(registry)
-      assert.deepEqual([...(await Promise.all([ask(), ask()])), await ask()], [expected, expected, expected])
-      assert.equal(requests.length, logins)
-      advance(60_000)
-      await ask()
-      assert.equal(requests.length, statuses.login === 401 ? 1 : 2 * logins, 'only a refusal is final')
-    })
 })
 
 describe('a limit ends the pull of containerd', () => {

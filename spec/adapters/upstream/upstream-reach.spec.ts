@@ -28,7 +28,7 @@ describe('upstream reachability', () => {
         probeRegistry: probe,
         events: new EventEmitter(),
         recheckEndpoints() {},
-        limits: { of: () => undefined, registries: () => [], limitsEveryLogin: async () => false },
+        limits: { of: () => undefined, registries: () => [] },
         recheckTag: () => new Promise(() => {}),
         checkTag: async () => ({ state: 'no-upstream' }),
         ...client,

@@ -6,8 +6,13 @@ import { reportsRateLimit } from '../../../lib/mirror/access/rules/pull-errors.t
 import { decide, digest, failed, image, isUp, pod, type Situation } from './namespace-decisions.ts'
 
 const limited: Situation = { ...isUp, limits: 'anonymous', hasTriedAll: true }
-const everyLogin: Situation = { ...limited, limits: 'every-login' }
-const byDigest = pod('shop', { containers: [{ image: `${image}@${digest}` }] })
+const pinned = `docker.io/${image}@${digest}`
+const message = `failed to pull and unpack image "${pinned}": failed to resolve reference "${pinned}": unexpected status: 429`
+const byDigest = pod(
+  'shop',
+  { containers: [{ name: 'app', image: pinned }] },
+  { containerStatuses: [{ name: 'app', state: { waiting: { reason: 'ErrImagePull', message } } }] },
+)
 
 describe('a private image under a rate limit', () => {
   for (const [title, pods, situation, expected] of [
@@ -29,7 +34,7 @@ describe('a private image under a rate limit', () => {
       limited,
       'unproven',
     ],
-    ['is withheld from a pod without a record', [failed('guest', 429)], everyLogin, 'no-pod'],
+    ['is withheld from a pod without a record', [failed('guest', 429)], limited, 'no-pod'],
     [
       'is withheld from a suspended user',
       [failed('shop', 429)],
@@ -39,7 +44,7 @@ describe('a private image under a rate limit', () => {
     [
       'is withheld before containerd has tried the registry',
       [failed('shop', 429)],
-      { ...everyLogin, entry: 'first' },
+      { ...limited, entry: 'first' },
       'unproven',
     ],
     [
@@ -48,17 +53,16 @@ describe('a private image under a rate limit', () => {
       { ...limited, hasTriedAll: false },
       'untried',
     ],
-    ['needs no status if the token service limits every login', [failed('shop', 424)], everyLogin, 'limited'],
     [
-      'is withheld from a refused pod, even if every login is limited now',
-      [failed('shop', 401)],
-      everyLogin,
+      'is withheld if containerd hides a limit of the token service',
+      [failed('shop', 424)],
+      limited,
       'unproven',
     ],
     [
       'needs no further secret for a digest',
       [byDigest],
-      { ...everyLogin, hasTriedAll: false, reference: digest },
+      { ...limited, hasTriedAll: false, reference: digest },
       'limited',
     ],
     [
@@ -127,7 +131,7 @@ it("a pod's status shows a rate limit only in containerd's words, and only for t
 it("a user's limit covers its later pods at that registry for five minutes, and their pulls do not prolong it", async () => {
   let nowMs = 0
   const clock = { monotonicMs: () => nowMs, wallMs: () => 0 }
-  const pulls = new LimitedPulls({ isLimited: async () => true, limitsEveryLogin: async () => false, clock })
+  const pulls = new LimitedPulls({ isLimited: async () => true, clock })
   assert.equal(await pulls.areLimited([podWith(atManifest)], name), true)
   nowMs = 299_000
   assert.equal(await pulls.areLimited([podWith()], { ...name, repository: 'other' }), true)

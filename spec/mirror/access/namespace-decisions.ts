@@ -58,8 +58,8 @@ export interface Situation {
   readonly withdrawn?: Readonly<Record<Digest, ImageFacts['withdrawal']>>
   readonly hasTriedAll?: boolean
   readonly refusals?: NamespaceAccessOptions['refusals']
-  /** The registry limits Starling's anonymous requests, or also an invalid login. */
-  readonly limits?: 'anonymous' | 'every-login'
+  /** The registry limits Starling's anonymous requests. */
+  readonly limits?: 'anonymous'
   /** No holder serves its manifest. */
   readonly unreadable?: Digest
   readonly sandboxes?: readonly PodSandbox[] | undefined
@@ -114,7 +114,6 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     refusals: situation.refusals,
     limits: new LimitedPulls({
       isLimited: async () => situation.limits !== undefined,
-      limitsEveryLogin: async () => situation.limits === 'every-login',
       clock: { monotonicMs: () => 0, wallMs: () => 0 },
     }),
     isDeclared: () => situation.isDeclared === true,

@@ -154,7 +154,6 @@ export async function startNodes(
         upstream: {
           checkTag: client.checkTag.bind(client),
           limitOf: (registry: string) => client.limits.of(registry),
-          limitsEveryLogin: ({ registry }: BlobName) => client.limits.limitsEveryLogin(registry),
           health: { async resolved() {}, list: () => [] },
         } as never,
         rng,
