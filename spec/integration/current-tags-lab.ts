@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
-import { readFile, writeFile } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parse, stringify } from 'yaml'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { ProblemCode } from '../../lib/base/core/problems.ts'
 import { podObject } from '../images/prefetch/pods.ts'
@@ -56,23 +55,6 @@ export const namesIn = async ({ containerd }: LabNode, repository: string) =>
 
 export const hostsTomlHas = async ({ starling }: LabNode, text: string) =>
   (await readFile(join(starling.dir, 'certs.d', registry, 'hosts.toml'), 'utf8')).includes(text)
-
-/** Returns a function that restarts the node with another program, and with changes to its present settings. */
-export async function restarter(
-  lab: Lab,
-  { starling }: LabNode,
-  whileStopped: (seed: string) => Promise<void>,
-) {
-  const config = parse(await readFile(starling.configFile, 'utf8'))
-  return async (program: string, changes: object) => {
-    await starling.stop()
-    await whileStopped(`stopped ${JSON.stringify(changes)}`)
-    starling.bin = program
-    await writeFile(starling.configFile, stringify({ ...config, ...changes }))
-    await starling.start()
-    await lab.cluster.waitWhole()
-  }
-}
 
 export const reports = async ({ starling }: LabNode, code: ProblemCode, text: string) =>
   hasProblem(await starling.ops<StatusView>('status'), code, text)

@@ -15,7 +15,6 @@ import {
   type TestImage,
   without,
 } from '../support/oci-image.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import {
@@ -31,7 +30,7 @@ import * as steps from './current-tags-lab.ts'
 import { startPodApis } from './prefetch-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
-const { failingPod, hostsTomlHas, importWithStarling, namesIn, reports, restarter, startControl } = steps
+const { failingPod, importWithStarling, namesIn, reports, startControl } = steps
 const layerBytes = 1_000_000
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 
@@ -270,27 +269,6 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     intercept = undefined
     assert.equal(await likeControl(node, target), next.config.digest)
     await eventually(async () => !(await reports(node, 'OLD_BUILD_SERVED', name)), waiting)
-  })
-
-  it('no pull fails while a node of 0.14.0 with resolveTags: fresh is upgraded, or before its hosts.toml is rewritten', {
-    skip: beyondGate || skipWithoutReleased(),
-  }, async () => {
-    const [node, target] = [lab.node(2), 'open/upgraded:1']
-    const { bin } = node.starling
-    const hasOldFile = () => hostsTomlHas(node, '/last')
-    const restart = await restarter(lab, node, async (seed) => gets(node, target, await push(target, seed)))
-    await restart(await releasedBin(), { resolveTags: 'fresh', removeHostsAtStop: false })
-    await eventually(hasOldFile, waiting)
-    await restart(bin, { manageHosts: false, removeHostsAtStop: false })
-    await gets(node, target, await push(target, 'moved'))
-    const kept = await held('open/upgraded-outage:1')
-    intercept = async () => 503
-    await gets(node, 'open/upgraded-outage:1', kept)
-    intercept = undefined
-    assert.ok(await hasOldFile())
-    await restart(bin, {})
-    await eventually(async () => !(await hasOldFile()), waiting)
-    await gets(node, target, await push(target, 'moved again'))
   })
 
   for (const setting of ['credentials', [`${registry}/closed`], []] as const) {

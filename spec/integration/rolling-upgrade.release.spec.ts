@@ -13,7 +13,7 @@ import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type LabNode, madeUp, registry, skipLab, startLab } from './containerd-lab.ts'
-import { setPrivate, startTokenRegistry } from './private-lab.ts'
+import { startTokenRegistry } from './private-lab.ts'
 
 const withinMs = 30_000
 
@@ -143,31 +143,17 @@ async function startUpgradeLab(t: TestContext, settings: object) {
       await afterEach()
     }
   }
-  return { nodes: lab.nodes, released, current, failures, importImages, rollOut }
+  return { released, current, failures, importImages, rollOut }
 }
 
 describe('a rolling upgrade and its rollback', { skip: skipLab || skipWithoutReleased() }, () => {
-  const unset = { private: undefined, resolveTags: undefined }
-
-  // A node of 0.14.0 without `private` records no imports, so an upgraded node cannot tell its imports from private images.
-  it("fail no pull from a registry with each version's defaults, and keep the imports", async (t) => {
-    const { released, current, failures, importImages, rollOut } = await startUpgradeLab(t, unset)
-    const [pullUpgraded, pullRolledBack] = [await importImages(), await importImages()]
-    await rollOut(current)
-    await pullUpgraded()
-    await rollOut(released)
-    await pullRolledBack()
-    assert.deepEqual(failures, [])
-  })
-
-  for (const [title, settings, first] of [
-    ["with the installer's settings", installedSettings, undefined],
-    ['if the hosts first adopt the new defaults', unset, { resolveTags: 'current' }],
+  for (const [title, settings] of [
+    ["with the installer's settings", installedSettings],
+    ["with each version's defaults", { private: undefined, resolveTags: undefined }],
   ] as const)
     it(`fail no pull, also of an import, ${title}`, async (t) => {
-      const { nodes, released, current, failures, importImages, rollOut } = await startUpgradeLab(t, settings)
+      const { released, current, failures, importImages, rollOut } = await startUpgradeLab(t, settings)
       let pullImports = await importImages()
-      if (first) for (const { starling } of nodes) await setPrivate(starling, 'credentials', first)
       for (const bin of [current, released])
         await rollOut(bin, async () => {
           await pullImports()

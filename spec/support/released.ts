@@ -1,25 +1,31 @@
 import { spawnSync } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { existsSync, readFileSync, rmSync } from 'node:fs'
-import { cp, mkdir, readFile, rename, rm, symlink } from 'node:fs/promises'
+import { existsSync, rmSync } from 'node:fs'
+import { cp, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { runNpm } from './npm.ts'
 import { onEarlyExit, runOrFail } from './processes.ts'
 import { projectDir } from './project.ts'
 import { skipWithout } from './requirements.ts'
 import type { TempFolder } from './temp-folder.ts'
-import { testCache } from './test-cache.ts'
+import { mayFetch, testCache } from './test-cache.ts'
 
-/** Version 0.14.0: the only release that must share a cluster with this version, and the target of a rollback. */
-const lastRelease = 'b616958a'
+/** Version 0.15.0: the only release that must share a cluster with this version, and the target of a rollback. */
+const lastRelease = 'd15b2222'
 
 /** The build is cached, because it is slow and a commit never changes. */
 const builtDir = join(projectDir, 'node_modules', '.cache', `starling-${lastRelease}`)
+/** `npm ci` empties node_modules, so the user's cache keeps the original. A copy finds the clone's type declarations. */
+const cachedDir = testCache(`starling-${lastRelease}`)
+
+/** Large development tools that a build without type declarations does not use. */
+const unusedTools = ['@biomejs/biome', 'axe-core', 'typescript']
 
 /** For the `skip` option of tests that start released nodes: `false`, or why there are none. */
 export function skipWithoutReleased(): string | false {
-  if (existsSync(builtDir)) return false
-  const missing = skipWithout('git', 'tar')
+  if (existsSync(builtDir) || existsSync(cachedDir)) return false
+  if (!mayFetch()) return 'the build of the last release needs to download its libraries'
+  const missing = skipWithout('git', 'npm', 'tar')
   if (missing !== false) return missing
   const found = spawnSync('git', ['cat-file', '-e', `${lastRelease}^{commit}`], { cwd: projectDir })
   return found.status === 0 ? false : `the history of this clone has no commit ${lastRelease}`
@@ -27,8 +33,6 @@ export function skipWithoutReleased(): string | false {
 
 /** The `starling` of the last release, built from the history once for this user. Returns the path of the program. */
 export async function releasedBin(): Promise<string> {
-  // `npm ci` empties node_modules, so the user's cache keeps the original. A copy finds the clone's type declarations.
-  const cachedDir = testCache(`starling-${lastRelease}`)
   if (!existsSync(builtDir)) {
     if (!existsSync(cachedDir)) await build(cachedDir)
     await copyAtomically(cachedDir, builtDir)
@@ -62,11 +66,7 @@ export async function releasedSource(): Promise<TempFolder> {
   const archive = join(path, 'source.tar')
   await runOrFail('git', ['archive', '--output', archive, lastRelease], { cwd: projectDir })
   await runOrFail('tar', ['-xf', archive, '-C', path])
-  if (await hasSameDependencies(path)) {
-    await symlink(join(projectDir, 'node_modules'), join(path, 'node_modules'))
-  } else {
-    await runNpm(['ci', '--prefer-offline', '--ignore-scripts'], { cwd: path, timeoutMs: 300_000 })
-  }
+  await installLibraries(path)
   return {
     path,
     async [Symbol.asyncDispose]() {
@@ -76,11 +76,13 @@ export async function releasedSource(): Promise<TempFolder> {
   }
 }
 
-/** Whether the installed packages match those of the release. */
-async function hasSameDependencies(source: string): Promise<boolean> {
-  const { dependencies, devDependencies } = JSON.parse(await readFile(join(source, 'package.json'), 'utf8'))
-  return Object.entries<string>({ ...dependencies, ...devDependencies }).every(([name, wanted]) => {
-    const file = join(projectDir, 'node_modules', name, 'package.json')
-    return existsSync(file) && wanted.endsWith(JSON.parse(readFileSync(file, 'utf8')).version)
-  })
+/** Installs the versions that the release had locked, without the packages that its build does not need. */
+async function installLibraries(source: string): Promise<void> {
+  const file = join(source, 'package.json')
+  const manifest = JSON.parse(await readFile(file, 'utf8'))
+  // These are copies of Node.js. `--omit=optional` would also skip the bundler's native binding.
+  delete manifest.optionalDependencies
+  for (const name of unusedTools) delete manifest.devDependencies[name]
+  await writeFile(file, JSON.stringify(manifest))
+  await runNpm(['ci', '--prefer-offline', '--ignore-scripts'], { cwd: source, timeoutMs: 300_000 })
 }

@@ -15,11 +15,8 @@ import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
 import { mirrorOnlyHeader } from '../../../lib/base/core/mirror-header.ts'
 import { initTrust } from '../../../lib/cluster/trust/init.ts'
-import { runOrFail } from '../../support/processes.ts'
-import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
 import { quietPorts } from '../../support/store-testing.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
-import { tree } from './certs-lab.ts'
 import { contactedHosts, embeddedTable, headerOf, startK3s } from './k3s-model.ts'
 
 const mirror = 'https://127.0.0.1:5002'
@@ -57,12 +54,6 @@ async function setUp(t: TestContext, yaml: string, settings = {}, dir = 'agent/e
         await mkdir(join(certsDir, folder))
         await writeFile(join(certsDir, folder, 'hosts.toml'), text)
       }
-    },
-    async configureWith(changes: object = {}) {
-      const [configFile, registries] = [join(temp.path, 'config.yaml'), join(temp.path, 'registries.yaml')]
-      await writeFile(registries, yaml)
-      await writeFile(configFile, JSON.stringify({ ...document, ...changes, registries }))
-      await runOrFail(process.execPath, [await releasedBin(), 'configure', '--config', configFile])
     },
     order: async (folder: string) => contactedHosts(await read(folder), 'fork'),
     upstream: async (registry: string) =>
@@ -230,26 +221,4 @@ it('the second entry changes no server, and leaves pushes and logins to it', asy
     assert.ok(Array.isArray(capabilities) && !capabilities.includes('push'), url)
     assert.equal(mirrorOnlyHeader in Object(header), url.startsWith(mirror), url)
   }
-})
-
-it('takes over and cleans up the files that 0.14.0 wrote for resolveTags: fresh', {
-  skip: skipWithoutReleased(),
-}, async (t) => {
-  const { certsDir, configure, configureWith, lay, order, upstream } = await setUp(t, mirrors, {}, 'certs.d')
-  await lay(operatorFiles)
-  const original = await tree(certsDir)
-  const { written } = await configure()
-  const names = [...Object.keys(operatorFiles), 'docker.io', 'port.test:5000']
-  const routes = () => Promise.all(written.map(order))
-  const [wanted, endpoints] = [await routes(), await Promise.all(names.map(upstream))]
-
-  await configureWith({ resolveTags: 'fresh' })
-  assert.ok((await order('docker.io')).includes(`${mirror}/last`))
-  assert.deepEqual(await Promise.all(names.map(upstream)), endpoints)
-  assert.deepEqual((await configure()).refused, [])
-  assert.deepEqual(await routes(), wanted)
-
-  await configureWith({ resolveTags: 'fresh' })
-  await cleanupHosts({ certsDir })
-  assert.deepEqual(await tree(certsDir), original)
 })
