@@ -60,7 +60,8 @@ export async function makeRootFolder(root: string): Promise<void> {
   // `npm ci` installs the bundler, but not the system libraries that it links against.
   const bundler = globSync('node_modules/@rolldown/binding-*/*.node', { cwd: projectDir })
   const linked = [...programs.map(({ path }) => path), ...bundler.map((path) => join(projectDir, path))]
-  for (const file of linked) for (const library of await librariesOf(file)) await copyInto(root, library)
+  for (const file of linked)
+    for (const { path, as } of await librariesOf(file)) await copyInto(root, path, as)
   for (const folder of ['tmp', 'run', 'var', 'root']) await mkdir(join(root, folder), { recursive: true })
   await symlink('usr/bin', join(root, 'bin'))
   await cp(await npmFolder(), join(root, 'usr/local/lib/node_modules/npm'), {
