@@ -14,7 +14,7 @@ import { buildImage } from '../support/oci-image.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { registry, startLab } from './containerd-lab.ts'
 import { pull, startTokenRegistry, type TokenRegistryOptions } from './private-lab.ts'
-import { outlook, sees } from './private-nodes.ts'
+import { isVerified, outlook, sees } from './private-nodes.ts'
 
 export const bootPort = 5005
 export const waiting = { timeoutMs: 60_000, intervalMs: 100 }
@@ -115,7 +115,7 @@ export async function startBootLab(maxNewNodes: number) {
       if (owner === 'open')
         await eventually(async () => (await outlook(serving, image.name)) === 'public', waiting)
       // The holder requests the image in the background, and that request must not meet the fault of a later test.
-      else await eventually(async () => (await outlook(node, image.name)) !== 'unverified', waiting)
+      else await eventually(() => isVerified(node, image.name), waiting)
       return image
     },
     /** Starts a containerd in a network namespace of its own. Later machines reuse the namespaces. */

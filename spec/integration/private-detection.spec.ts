@@ -22,6 +22,7 @@ import {
   hasVerdict,
   imageOf,
   importWithStarling,
+  isVerified,
   outlook,
   reports,
   run,
@@ -262,7 +263,7 @@ describe('the detection of private images with real containerd', { skip: skipLab
       const [holder, other] = [lab.node(0), lab.node(1)]
       const [open, closed] = [await hold(holder, 'open/survivor:1'), await hold(holder, 'team/casualty:1')]
       // The holder requests an image from the registry only after it has announced that image.
-      await eventually(async () => (await outlook(other, closed)) !== 'unverified', { timeoutMs: 10_000 })
+      await eventually(() => isVerified(other, closed), { timeoutMs: 10_000 })
       assert.deepEqual([await outlook(other, open), await outlook(other, closed)], ['public', 'private'])
       assert.match((await other.starling.cli('images', '--search', 'casualty')).stdout, /no: private/)
       await failWith(404)

@@ -20,6 +20,10 @@ export const outlook = async ({ starling }: LabNode, name: string) =>
   (await starling.ops<ImageView[]>('images')).find(({ reference }) => reference === name)?.withoutRegistry
     ?.reason
 
+/** Whether the node lists the image, and the registry's response to the request for it has reached that node. */
+export const isVerified = async (node: LabNode, name: string) =>
+  ![undefined, 'unverified'].includes(await outlook(node, name))
+
 export const evidenceFile = ({ starling }: LabNode) => join(starling.dir, 'data', 'public-images')
 
 /** Whether the node has stored a verified verdict with this value for a manifest of the repository. */

@@ -21,6 +21,8 @@ import { type PasswordRegistry, setPrivate, startTokenRegistry } from './private
 import { imageOf, outlook, sees } from './private-nodes.ts'
 
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
+/** The registry's own response to the tag, in the words of each version of containerd. */
+const refusal = /failed to resolve .*manifests.1\]?: 401 Unauthorized$/
 const backOff = () => elapse(10_000, "the kubelet's back-off")
 
 describe('a new installation that mirrors "*", on three versions of containerd', { skip: skipLab }, () => {
@@ -102,14 +104,14 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     await held('open/refused')
     await held('open/secrets')
     intercept = async (path) => (path.includes('open/refused') ? 401 : undefined)
-    for (const node of lab.nodes) assert.match(await pull(node, 'open/refused'), /^Error/)
+    for (const node of lab.nodes) assert.match(await pull(node, 'open/refused'), refusal)
     // Without its own route, Starling cannot resolve the moved tag for containerd.
     lab.proxy.refuse('starling')
     const current = await push('open/secrets', 'new')
-    assert.match(await pull(second, 'open/secrets', expired), /^Error/)
+    assert.match(await pull(second, 'open/secrets', expired), /failed to authorize: .*: 401 Unauthorized$/)
     assert.equal(await pull(second, 'open/secrets', pullSecret), current)
     await backOff()
-    for (const node of lab.nodes) assert.match(await pull(node, 'open/refused'), /^Error/)
+    for (const node of lab.nodes) assert.match(await pull(node, 'open/refused'), refusal)
   })
 
   it('gets the new build if only containerd reaches the registry, even after one 503', async () => {
@@ -127,10 +129,12 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     await held('open/storage')
     const current = await push('open/storage', 'new')
     intercept = async (path) => (path.includes('/blobs/') ? 503 : undefined)
-    assert.match(await pull(second, 'open/storage'), /^Error/)
+    // Containerd reports the first host's error, which is the mirror's 404 for the new build's configuration or layer.
+    const lacksNewBuild = /failed to copy: .* could not fetch content descriptor .*: not found$/
+    assert.match(await pull(second, 'open/storage'), lacksNewBuild)
     assert.ok(await reports(second, 'PULL_FAILING', 'open/storage'))
     await backOff()
-    assert.match(await pull(second, 'open/storage'), /^Error/)
+    assert.match(await pull(second, 'open/storage'), lacksNewBuild)
     intercept = undefined
     assert.equal(await pull(second, 'open/storage'), current)
   })
@@ -200,7 +204,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     await eventually(async () => (await readFile(notes, 'utf8')).includes('"isPublic":true'), waiting)
     intercept = async () => 401
     await eventually(async () => (await pull(second, 'open/host')) === id, { ...waiting, intervalMs: 10_000 })
-    assert.match(await pull(second, 'team/host'), /^Error/)
+    assert.match(await pull(second, 'team/host'), refusal)
   })
 
   describe('with more failing images than a datagram holds', () => {
@@ -211,7 +215,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
       const closed = `${front.host.split(':')[0]}:9`
       for (const user of ['starling', node.starling.name]) lab.proxy.redirect(user, closed)
       for (const error of await Promise.all(names.map((name) => pull(node, name))))
-        assert.match(error, /^Error/)
+        assert.match(error, /failed to do request: .*: Bad Gateway$/)
     }
     afterEach(() => {
       for (const { starling } of lab.nodes) lab.proxy.redirect(starling.name, front.host)
