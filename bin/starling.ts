@@ -1,6 +1,7 @@
 #!/usr/bin/env -S MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 node --max-semi-space-size=2
-if (process.versions.node.localeCompare('24.5', 'en', { numeric: true }) < 0) {
-  process.stderr.write(`starling: Node.js 24.5 or later is required, but this is ${process.versions.node}\n`)
+// A systemd unit or an image starts this file without bin/starling. An older Node.js would fail only in the middle of a pull.
+if (Number.parseInt(process.versions.node, 10) < 26) {
+  process.stderr.write(`starling: Node.js 26 or later is required, but this is ${process.versions.node}\n`)
   process.exit(1)
 }
 for (const stream of [process.stdout, process.stderr]) {

@@ -3,7 +3,6 @@
  * bundled program, the public type declarations, runtime assets and the manual. Bundling the 1,300 modules
  * saves 0.47 CPU seconds and 23 MiB at startup.
  */
-import './require-bundler.ts'
 import { execFile } from 'node:child_process'
 import { globSync } from 'node:fs'
 import { chmod, copyFile, cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
@@ -125,7 +124,7 @@ function entryOf({ output }: RolldownOutput): string {
   const oldest = engines.node.replace('>=', '')
   return `import { createRequire } from 'node:module'
 const { node } = process.versions
-if (node.localeCompare('${oldest}', 'en', { numeric: true }) < 0) throw new Error(\`starling needs Node.js ${oldest} or later, and this is \${node}\`)
+if (Number.parseInt(node) < ${oldest}) throw new Error(\`starling needs Node.js ${oldest} or later, and this is \${node}\`)
 export const { ${names.join(', ')} } = createRequire(import.meta.url)('./${basename(apiFile)}.js')
 `
 }

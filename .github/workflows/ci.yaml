@@ -24,7 +24,7 @@ jobs:
     # The tests download containerd from the machine's Debian mirror, which Ubuntu does not have. They also need root to
     # install packages, run containerd and create network namespaces.
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --privileged --init --cgroupns=host
       volumes:
         # Containerd's snapshots cannot be stored on the container's overlay file system.
@@ -81,7 +81,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci
       - run: npm run bench -- limits --part "$PART"
         env:

@@ -13,7 +13,6 @@ import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
 import { librariesOf } from '../support/program-files.ts'
-import { readPackageFile } from '../support/project.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { bootSystemdHost, type SystemdHost, skipWithoutCgroup2 } from '../support/systemd-host.ts'
 import { findSystemdTree } from '../support/systemd-tree.ts'
@@ -113,9 +112,7 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     ;[server, agent] = await Promise.all([boot('server', 0), boot('agent', 1)])
     untouched = await onBoth(filesOf)
     current = await pack(await builtBin(), 'current')
-    const node = `node-linux-${process.arch}`
-    const versions = readPackageFile().optionalDependencies as Record<string, string>
-    await npmInstallBoth(current, `${node}@${versions[node]}`)
+    await npmInstallBoth(current, `node-linux-${process.arch}@${process.versions.node}`)
   })
   after(() => undo.disposeAsync())
 
@@ -123,7 +120,8 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     const { code, stderr } = await server.run(['starling', 'version'])
     assert.equal(code, 1)
     assert.match(stderr, /^starling: .*apt-get install libatomic1/m)
-    const library = (await librariesOf(process.execPath)).find((path) => path.includes('libatomic')) ?? ''
+    const library =
+      (await librariesOf(process.execPath)).find(({ path }) => path.includes('libatomic'))?.path ?? ''
     await onBoth((host) => copyFile(library, host.pathOf('/usr/lib/libatomic.so.1')))
     await server.type('starling', 'version')
   })

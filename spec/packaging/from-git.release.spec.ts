@@ -8,10 +8,13 @@ import { runNpm } from '../support/npm.ts'
 import { runOrFail } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { tempFolder } from '../support/temp-folder.ts'
+import { assertShares, startPair } from './sharing.ts'
 
 const skip = existsSync(join(projectDir, '.git')) ? false : 'not a git clone'
 
-test('a git URL can be installed: the command works, and the package can be imported', { skip }, async () => {
+test('a git URL can be installed: the command works, the package can be imported, and two nodes share an image', {
+  skip,
+}, async () => {
   await using folder = await tempFolder('from-git')
   const cwd = folder.path
   await writeFile(join(cwd, 'package.json'), '{ "private": true, "type": "module" }')
@@ -23,4 +26,6 @@ test('a git URL can be installed: the command works, and the package can be impo
   const program = "import { startNode } from 'starling'; console.log(typeof startNode)"
   const imported = await runOrFail(process.execPath, ['--input-type=module', '--eval', program], { cwd })
   assert.equal(imported.stdout.trim(), 'function')
+  await using cluster = await startPair(join(cwd, 'node_modules', 'starling', 'dist', 'bin', 'starling.js'))
+  await assertShares(cluster)
 })

@@ -6,12 +6,12 @@ import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { buildPackage } from '../../scripts/build.ts'
 import { opsGet } from '../support/cluster/ops-client.ts'
-import { createCluster } from '../support/cluster.ts'
 import { runNpm } from '../support/npm.ts'
 import { type Outcome, runOrFail, runToEnd } from '../support/processes.ts'
 import { projectDir, readPackageFile } from '../support/project.ts'
 import { findProgram } from '../support/requirements.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
+import { assertShares, startPair } from './sharing.ts'
 
 describe('the packed package', () => {
   let folder: TempFolder
@@ -91,7 +91,8 @@ describe('the packed package', () => {
 
   it('finds the Node.js installed next to it, even through a symlink and without node in PATH', async () => {
     const node = join('node_modules', `node-linux-${process.arch}`)
-    await symlink(join(projectDir, node), join(installed, node))
+    await mkdir(join(installed, node, 'bin'), { recursive: true })
+    await symlink(process.execPath, join(installed, node, 'bin', 'node'))
     const command = join(folder.path, 'starling')
     await symlink(join(installed, 'node_modules', '.bin', 'starling'), command)
     const machine = join(folder.path, 'machine')
@@ -100,15 +101,27 @@ describe('the packed package', () => {
       await symlink(findProgram(name) ?? name, join(machine, name))
     const version = () => runToEnd(command, ['version'], { env: { PATH: machine } })
     assert.match((await version()).stdout, /^starling \d/)
-    await rm(join(installed, node))
-    assert.match((await version()).stderr, /^starling: Node\.js 24\.5 or later is required/)
+    await rm(join(installed, node), { recursive: true })
+    assert.match(
+      (await version()).stderr,
+      /^starling: Node\.js 26 or later is required, but node was not found/,
+    )
+    await writeFile(join(machine, 'node'), '#!/bin/sh\necho v25.9.0\n', { mode: 0o755 })
+    assert.match(
+      (await version()).stderr,
+      /^starling: Node\.js 26 or later is required, but this is 25\.9\.0/,
+    )
   })
 
   it('rejects an old Node.js, and has the same exports for import and require', async () => {
     const run = (...args: string[]) => runToEnd(process.execPath, args, { cwd: installed })
-    const old = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '20.1.0' })"
+    const old = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '25.9.0' })"
     const refused = await run('--import', old, '--eval', "import 'starling'")
-    assert.match(refused.stderr, /^Error: starling needs Node\.js 24\.5 or later, and this is 20\.1\.0$/m)
+    assert.match(refused.stderr, /^Error: starling needs Node\.js 26 or later, and this is 25\.9\.0$/m)
+    assert.partialDeepStrictEqual(await run('--import', old, bin, 'version'), {
+      code: 1,
+      stderr: 'starling: Node.js 26 or later is required, but this is 25.9.0\n',
+    })
     const same = "import * as api from 'starling'; import { createRequire } from 'node:module'"
     const names =
       "console.log(Object.keys(createRequire(process.cwd() + '/')('starling')).join() === Object.keys(api).join())"
@@ -117,8 +130,9 @@ describe('the packed package', () => {
     assert.equal(stderr, '')
   })
 
-  it('runs a node until it is ready, with the registry in its worker thread', async () => {
-    await using cluster = await createCluster({ nodes: 1, bin })
+  it('runs two nodes that share an image and serve the dashboard', async () => {
+    await using cluster = await startPair(bin)
+    await assertShares(cluster)
     const status = await cluster.node(0).ops<StatusView>('status')
     assert.equal(status.sharing.active, true)
     const answer = await cluster.node(0).fetch('/v2/')

@@ -53,8 +53,10 @@ async function assertPulls(commands: readonly (readonly [string, ...string[]])[]
   }
 }
 
-it('nodes on the oldest supported and a recent Node.js 24 pull from each other', { skip }, async () => {
-  await assertPulls([[await fetchNode(process.arch, '24.5.0')], [await fetchNode(process.arch, '24.24.0')]])
+it('a node on the oldest supported Node.js and one on the current version pull from each other', {
+  skip,
+}, async () => {
+  await assertPulls([[await fetchNode(process.arch, '26.0.0')], [process.execPath]])
 })
 
 const skipEmulation = skipWithout(

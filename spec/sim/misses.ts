@@ -1,6 +1,6 @@
 /** Judges a sweep by its share of misses and by its worst run, so that a test does not depend on seeds that happen to pass. */
 import assert from 'node:assert/strict'
-import { beforeEach, type TestContext } from 'node:test'
+import { getTestContext } from 'node:test'
 import { type KnownSweepMiss, knownSweepMisses } from '../support/known-misses.ts'
 import { isMeasuring, type Measurement, record, resultOf } from '../support/limits.ts'
 import type { LimitCheck, Miss } from './limit-check.ts'
@@ -61,12 +61,6 @@ export function judgeSweep(
 export const isAccepted = (measurements: readonly Measurement[]): boolean =>
   measurements.every((one) => resultOf(one) !== 'MISSED')
 
-// Node.js 24 lacks `getTestContext`.
-let testName = ''
-beforeEach((t) => {
-  testName = (t as TestContext).fullName
-})
-
 /** Runs each seed, and fails on any error, or by `judgeSweep`. A test has one sweep, because its name selects the known misses. */
 export async function assertSweep(
   seeds: readonly number[],
@@ -80,6 +74,7 @@ export async function assertSweep(
       runs.set(index === 0 ? `${seed}` : `${seed}/${index + 1}`, misses)
     }
   }
+  const testName = getTestContext()?.fullName ?? assert.fail('a sweep must run in a test')
   const known = knownSweepMisses.filter(({ test }) => test === testName)
   const measurements = judgeSweep(runs, maxShare, known)
   if (isMeasuring) {

@@ -31,8 +31,7 @@ export function createBootstrapResolver(
   }
 
   async function resultOf(entry: Endpoint): Promise<Endpoint[]> {
-    const pending = lookups.get(entry) ?? addressesOf(entry)
-    lookups.set(entry, pending)
+    const pending = lookups.getOrInsertComputed(entry, () => addressesOf(entry))
     const found = await upTo(lookupWaitMs, pending)
     if (found !== undefined) lookups.delete(entry)
     return found ?? []

@@ -26,7 +26,5 @@ export function publishedView(state: ClusterState): PublishedView {
 
 /** Memoized `stateHash`. */
 export function hashOf(state: ClusterState): string {
-  const known = hashes.get(state) ?? stateHash(state)
-  hashes.set(state, known)
-  return known
+  return hashes.getOrInsertComputed(state, () => stateHash(state))
 }

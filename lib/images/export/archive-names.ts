@@ -14,8 +14,7 @@ export function archiveNames(
   const owners = new Map(groups.keys().map((name) => [name, name]))
   for (const reference of references.filter(({ tag }) => tag !== undefined)) {
     const tag = formatStoredName({ ...reference, digest: undefined })
-    const owner = owners.get(canonicalName(tag)) ?? canonicalName(criName(reference))
-    owners.set(canonicalName(tag), owner)
+    const owner = owners.getOrInsertComputed(canonicalName(tag), () => canonicalName(criName(reference)))
     if (!taken.has(tag)) groups.get(owner)?.push(tag)
     taken.add(tag)
   }

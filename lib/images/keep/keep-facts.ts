@@ -25,12 +25,6 @@ const maxIndexes = 4096
 
 const canKeep = ({ self, state }: Member) => self || isReachable(state)
 
-function cached<V>(cache: Map<string, V>, key: string, create: () => V): V {
-  const value = cache.get(key) ?? create()
-  cache.set(key, value)
-  return value
-}
-
 export interface ClusterSources {
   readonly catalog: Pick<CatalogService, 'registries' | 'markValues' | 'completeHolders' | 'tagHolders'>
   readonly membership: Pick<PeerNetwork['membership'], 'self' | 'members' | 'get' | 'registriesOf'>
@@ -49,7 +43,7 @@ export function keepCluster(
     self: membership.self().record,
     registries: () => catalog.registries(),
     nodes: (registry) =>
-      cached(nodes, registry, () =>
+      nodes.getOrInsertComputed(registry, () =>
         (catalog.registries().includes(registry) ? membership.members() : []).flatMap((member) =>
           canKeep(member) && mirrors(member, registry) ? member.record : [],
         ),

@@ -187,8 +187,7 @@ export class Losses {
 
   #missed(build: Watched): void {
     const nowMs = this.#options.clock.monotonicMs()
-    const missedMs = this.#missedMs.get(build) ?? nowMs
-    this.#missedMs.set(build, missedMs)
+    const missedMs = this.#missedMs.getOrInsert(build, nowMs)
     if (nowMs - missedMs < restartMs) return
     this.#drop(build)
     this.#add(build, build.digest, 'nodes-gone', build.wasUnkept)

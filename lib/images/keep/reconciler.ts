@@ -181,9 +181,9 @@ export class KeepReconciler {
   }
 
   #track(name: string, image: KeptImage): Tracked {
-    const tracked = this.#tracked.get(name) ?? { memory: firstMemory(image, this.#started, this.#now()) }
-    this.#tracked.set(name, tracked)
-    return tracked
+    return this.#tracked.getOrInsertComputed(name, () => ({
+      memory: firstMemory(image, this.#started, this.#now()),
+    }))
   }
 
   /** Checks the disk, and plans if that is due. It does not wait for downloads or peers. Never rejects. */

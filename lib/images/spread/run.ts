@@ -102,8 +102,7 @@ export class SpreadRun {
     for (const [peerId, items] of assignments) {
       const lastMs = this.#polledMs.get(peerId) ?? Number.NEGATIVE_INFINITY
       if (asked >= maxConcurrentPolls || nowMs - lastMs < pauseMs) continue
-      const frame = frames.get(items) ?? this.#frame(items)
-      frames.set(items, frame)
+      const frame = frames.getOrInsertComputed(items, () => this.#frame(items))
       asked += 1
       this.#polledMs.set(peerId, Number.POSITIVE_INFINITY)
       void this.#poll(peerId, frame)

@@ -90,9 +90,9 @@ export class PortChecks {
 
   #check(peer: Member): Promise<void> {
     const { peerId } = peer.record
-    const running = this.#running.get(peerId) ?? this.#probe(peer).finally(() => this.#running.delete(peerId))
-    this.#running.set(peerId, running)
-    return running
+    return this.#running.getOrInsertComputed(peerId, () =>
+      this.#probe(peer).finally(() => this.#running.delete(peerId)),
+    )
   }
 
   /** A port is blocked only if it fails both before and after a response of its node, which rules out a crash or a restart. */

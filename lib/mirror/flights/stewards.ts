@@ -55,8 +55,6 @@ export class Stewards {
   }
 
   #seedOf(peerId: PeerId): Contender {
-    const known = this.#seeds.get(peerId) ?? contender(peerId)
-    this.#seeds.set(peerId, known)
-    return known
+    return this.#seeds.getOrInsertComputed(peerId, () => contender(peerId))
   }
 }

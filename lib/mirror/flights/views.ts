@@ -67,8 +67,7 @@ export function flightViews(
 export function flightsByNode(self: string, views: readonly FlightView[]): Map<string, PeerFlightView[]> {
   const byNode = new Map<string, PeerFlightView[]>()
   const add = (node: string, flight: PeerFlightView): void => {
-    const known = byNode.get(node) ?? []
-    byNode.set(node, known)
+    const known = byNode.getOrInsertComputed(node, () => [])
     const isKnown = known.some((one) => one.registry === flight.registry && one.digest === flight.digest)
     if (!isKnown && known.length < maxShown) known.push(flight)
   }

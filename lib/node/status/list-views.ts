@@ -18,9 +18,7 @@ export function listViews(
   const lists = new WeakMap<CatalogService, TagList>()
 
   function tagsOf(catalog: CatalogService): TagList {
-    const known = lists.get(catalog) ?? new TagList(catalog, clock)
-    lists.set(catalog, known)
-    return known
+    return lists.getOrInsertComputed(catalog, () => new TagList(catalog, clock))
   }
 
   return {

@@ -13,7 +13,7 @@ export function anonymousBytes(): number {
 
 /**
  * Returns a function that gives the free pages inside malloc's arenas back to the kernel. By itself, glibc only shrinks an
- * arena from its end. Undefined if that is impossible: Node.js 24 has no `node:ffi`, and musl has no `malloc_trim`.
+ * arena from its end. Undefined if that is impossible: `node:ffi` is optional in Node.js, and musl has no `malloc_trim`.
  */
 export function findTrim(): (() => void) | undefined {
   // The warning that node:ffi is experimental would break the JSON log.

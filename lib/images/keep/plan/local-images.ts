@@ -299,8 +299,7 @@ export class LocalImages {
       for (const target of known.keys()) if (!byTarget.has(target)) known.delete(target)
     for (const [digest, images] of byTarget) {
       if ((!this.#uses.has(digest) && selection === 'used') || !isSelected(digest)) continue
-      const sightedMs = this.#sightedMs.get(digest) ?? wallMs
-      this.#sightedMs.set(digest, sightedMs)
+      const sightedMs = this.#sightedMs.getOrInsert(digest, wallMs)
       yield* this.#buildsOf(digest, images, sightedMs)
     }
   }

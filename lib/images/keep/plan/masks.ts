@@ -21,9 +21,10 @@ export type MaskRule = (image: KeptImage, blobs: readonly { readonly digest: Dig
 export function maskRule(local: LocalImages, { isPrivate, isPulled }: MaskFacts): MaskRule {
   const publicBlobs = new Map<Digest, boolean>()
   function isInPublicCopy(digest: Digest): boolean {
-    const isPublic = publicBlobs.get(digest) ?? !local.copiesWith(digest).every((copy) => isPrivate(copy))
-    publicBlobs.set(digest, isPublic)
-    return isPublic
+    return publicBlobs.getOrInsertComputed(
+      digest,
+      () => !local.copiesWith(digest).every((copy) => isPrivate(copy)),
+    )
   }
   const isExposed = (image: KeptImage, digest: Digest) => {
     const stored = local.blob(digest)

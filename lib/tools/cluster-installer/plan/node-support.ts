@@ -11,7 +11,7 @@ const virtualNodeLabels: Readonly<Record<string, string>> = {
   [computeType]: 'fargate',
   type: 'virtual-kubelet',
 }
-/** Node.js 24 and later have no official build for 32-bit CPUs. */
+/** Node.js has no official build for 32-bit CPUs. */
 const architecturesWithoutNode = ['arm', '386']
 
 export const isVirtual = ({ labels = {} }: KubeNode): boolean =>
