@@ -14,16 +14,10 @@ function lost(before: Shape, now: Shape | undefined, path: string): string[] {
   return Object.entries(before).flatMap(([name, field]) => lost(field, fields[name], `${path} ${name}`))
 }
 
-/** This metric counted the responses of `transfer.mode: redirect`, which was removed. */
-const removedMetric = 'starling_redirects_total'
-
 test('every released field of /api/v1 and every released metric still exists', async () => {
   const now = await apiAnswers()
   for (const release of releasesWith('api')) {
     const before = readReleased<Record<string, Shape>>(release, 'api')
-    assert.deepEqual(
-      lost(before, now, release).filter((loss) => !loss.includes(removedMetric)),
-      [],
-    )
+    assert.deepEqual(lost(before, now, release), [])
   }
 })

@@ -15,8 +15,6 @@ interface Written {
 /** How this version reads and writes one kind of fixture. Values have the product's own types. */
 export interface Format<T = never> {
   readonly read?: (bytes: Uint8Array) => unknown
-  /** Fields that the release has sent, and that this version skips. */
-  readonly ignored?: readonly string[]
   /** Data that is signed, hashed or compared must be reproduced byte for byte. */
   readonly write?: (value: T) => Uint8Array | string | Promise<Uint8Array | string>
 }
@@ -82,9 +80,7 @@ export function holdsReleased(file: string, formats: Readonly<Record<string, For
           const written = writtenBy(release, file, kind)
           assert.notEqual(written.length, 0)
           for (const { bytes, value } of written) {
-            const expected = plain(value)
-            for (const field of format.ignored ?? []) Reflect.deleteProperty(expected as object, field)
-            if (format.read !== undefined) assert.deepEqual(plain(await format.read(bytes)), expected)
+            if (format.read !== undefined) assert.deepEqual(plain(await format.read(bytes)), plain(value))
             if (format.write === undefined) continue
             const now: Buffer = Buffer.from(await format.write(value as never))
             assert.equal(now.toString('hex'), Buffer.from(bytes).toString('hex'))

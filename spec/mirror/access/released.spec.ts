@@ -1,7 +1,22 @@
 import { decodeQuery, decodeReport, encodeQuery } from '../../../lib/mirror/access/messages.ts'
-import { holdsReleased } from '../../support/released-fixtures.ts'
+import { stateOf, timeMsOf } from '../../../lib/mirror/access/rules/latest-response.ts'
+import { withdrawalsFile } from '../../../lib/mirror/access/withdrawals.ts'
+import { recordingLog } from '../../support/fake-cluster.ts'
+import { holdsReleased, withFile } from '../../support/released-fixtures.ts'
 
 holdsReleased('access', {
   query: { read: decodeQuery, write: encodeQuery },
-  report: { read: decodeReport, ignored: ['importProof'] },
+  // The value is the first query. The release repeats any further one that gets no response.
+  batch: { read: decodeQuery },
+  report: { read: decodeReport },
+  registryResponses: {
+    read: (bytes) =>
+      withFile('registry-responses', bytes, async (dir) =>
+        (await withdrawalsFile(dir, recordingLog()).load())?.map(({ value, ...entry }) => ({
+          ...entry,
+          state: stateOf(value),
+          atMs: timeMsOf(value),
+        })),
+      ),
+  },
 })

@@ -49,19 +49,11 @@ interface RecordedConfig {
   readonly shown: Readonly<Record<string, object>>
 }
 
-/** Omits the removed keys and the changed defaults that the changelog names. */
+/** Omits the changed default that the changelog names. */
 function withoutAnnouncedChanges({ file, shown }: RecordedConfig): object {
-  const without = (section: object | undefined, ...keys: string[]) =>
-    Object.fromEntries(Object.entries(section ?? {}).filter(([key]) => !keys.includes(key)))
-  return {
-    ...without(shown, ...['private', 'resolveTags'].filter((key) => !(key in file))),
-    transfer: without(shown.transfer, 'mode', 'relay'),
-    public: without(
-      shown.public,
-      ...('private' in file ? [] : ['imports']),
-      ...(Object(Object(file).public).duringOutage === undefined ? ['duringOutage'] : []),
-    ),
-  }
+  if (Object(Object(file).public).duringOutage !== undefined) return shown
+  const { duringOutage: _, ...others } = Object(shown.public)
+  return { ...shown, public: others }
 }
 
 for (const release of releasesWith('commands')) {
