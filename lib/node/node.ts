@@ -7,7 +7,7 @@ import { StarlingError } from '../base/core/errors.ts'
 import type { NodeView } from '../base/core/ops-view.ts'
 import type { Logger } from '../base/core/ports.ts'
 import { systemClock } from '../base/system/clock.ts'
-import { lockDataDir } from '../base/system/data-dir.ts'
+import { lockDataDir, removeObsoleteFiles } from '../base/system/data-dir.ts'
 import { ServiceStack } from '../base/system/service-stack.ts'
 import { joinPendingReason, joinStateOf } from './join-progress.ts'
 import { isEmpty, type Mirror } from './mirror.ts'
@@ -83,6 +83,7 @@ async function claimDataDir({ dataDir }: NodeConfig, log: Logger, running: Servi
     log.warn({ error: error.format() }, 'the disk is full: the node starts, but cannot persist new state'),
   )
   running.add({ stop: () => lock.release() })
+  await removeObsoleteFiles(dataDir)
 }
 
 /** The ops API and the health probes start before the mirror, so that they report its start and its stop. */

@@ -19,10 +19,8 @@ import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../mirror/acce
 import { heldDigests } from '../mirror/access/held-digests.ts'
 import { LimitedPulls } from '../mirror/access/limited-pulls.ts'
 import { NamespaceAccess, type UseRecords } from '../mirror/access/namespace-access.ts'
-import { PullOutcomes } from '../mirror/access/pull-outcomes.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { SilentRegistries } from '../mirror/access/silent-registries.ts'
-import { type Account, Suspensions, suspensionsFile } from '../mirror/access/suspensions.ts'
 import type { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import type { OutageHints } from '../mirror/tags/outage-hints.ts'
 import type { PullAttempts } from '../mirror/tags/pull-attempts.ts'
@@ -38,7 +36,6 @@ export type OutageOptions = Pick<
 
 interface Parts {
   readonly catalog: CatalogService
-  readonly membership: Pick<PeerNetwork['membership'], 'self'>
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
   readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
@@ -53,7 +50,7 @@ const hasRecords = (settings: AccessSettings) =>
 
 export function createOutages(
   options: OutageOptions,
-  { catalog, membership, imageAccess, builds, notes, attempts, hasPage, isStillLimited, hints }: Parts,
+  { catalog, imageAccess, builds, notes, attempts, hasPage, isStillLimited, hints }: Parts,
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
@@ -105,24 +102,9 @@ export function createOutages(
       clock,
     }),
   )
-  const hasRecord = ({ registry, repository, userId }: Account) =>
-    catalog
-      .builds(registry, repository)
-      .some((digest) => records.hasRun({ registry, repository, digest }, userId))
-  const suspensions = new Suspensions({
-    catalog,
-    ownPeerId: () => membership.self().record.peerId,
-    hasRecord,
-    periodMs: () => settings().keepUsed?.periodMs,
-    file: suspensionsFile(config.dataDir, log),
-    clock,
-  })
-  const refusals = listPods && new PullOutcomes({ suspensions, hasRecord, listPods, clock })
   const tagOf = ({ registry, repository, reference: tag }: PulledName) => ({ registry, repository, tag })
   const endsAtLimit = shareReads((name: PulledName) => client.endsAtLimit(tagOf(name)))
   const namespaces = new NamespaceAccess({
-    suspensions,
-    refusals,
     limits: new LimitedPulls({
       isLimited: async (name) => (await isStillLimited(name)) && endsAtLimit(name),
       clock,
@@ -154,11 +136,9 @@ export function createOutages(
     manifestUrls: (image, isReported) => decidingUrls(image, isReported, client, images.witnesses),
   })
   return {
-    outages: { namespaces, declarations, suspensions },
-    refusals,
+    outages: { namespaces, declarations },
     hasNoKubelet,
     observeStore(change: StoreChange): void {
-      refusals?.storeChanged(change)
       if (change.type === 'snapshot' && servesHosts()) void host.check()
     },
   }

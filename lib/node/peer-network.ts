@@ -41,7 +41,6 @@ function lifecycleOf({ carriers, log }: PeerNetworkOptions, parts: Parts): Servi
         tags.hints,
         tags.withdrawn,
         tags.declarations,
-        tags.suspensions,
         sources.rates,
       )
       await services.start(sources.readAhead.spools, parts.portRecheck, {

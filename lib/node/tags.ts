@@ -168,7 +168,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     rng,
     metrics,
   })
-  const { outages, refusals, observeStore, hasNoKubelet } = createOutages(
+  const { outages, observeStore, hasNoKubelet } = createOutages(
     options,
     complete(parts, { builds, notes, attempts, hasPage, isStillLimited, hints }),
   )
@@ -191,14 +191,6 @@ export function createTags(options: Options, parts: Parts): NodeTags {
         return { isPrivate: held.length > 0 && !isPublic, tags: catalog.tags(registry, repository) }
       },
       listPods: options.listPods,
-      onPrivateFailure({ registry, repository: asked, reference }, check) {
-        for (const repository of originalsOf(registry, asked))
-          void refusals?.failed(
-            { registry, repository, reference },
-            check,
-            isHeld({ registry, repository, reference }),
-          )
-      },
       health: upstream.health,
       limitOf: (registry) => upstream.limitOf(registry),
       checkPart: (part) => void client.downloadFailed(part),

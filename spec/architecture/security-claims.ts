@@ -76,7 +76,6 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     'Each mode follows its rules': ['mirror/access/histories', 'mirror/access/public-settings'],
   },
   'sharing-a-layer': { 'A public image gets no private layer': ['mirror/access/common-layers'] },
-  suspensions: { 'A refusal suspends a namespace': ['mirror/access/suspensions'] },
   'responses-to-an-anonymous-request': { 'Each response has its class': ['adapters/upstream/classify'] },
   'proofs-of-an-outage': {
     'Only a proof of an outage counts': ['mirror/access/silent-registries', 'adapters/upstream/classify'],
@@ -101,8 +100,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'mirror/access/namespaces',
       'integration/kubernetes-outage',
     ],
-    'A refusal suspends a namespace, and only a host without a kubelet needs no record': [
-      'mirror/access/suspensions',
+    'Only a host without a kubelet needs no record': [
       'mirror/access/outage-audiences',
       'node/standalone-host',
       'integration/private-guards',

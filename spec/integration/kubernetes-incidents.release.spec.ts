@@ -256,10 +256,6 @@ describe('the views of a cluster during an incident', { skip }, () => {
     await push(api)
     await clears(test)
     await kubectl('delete', 'deployment/moved', '-n', 'shop')
-    // From 2.1, containerd reports a deleted tag like a refused secret. That suspends the namespace until its next successful pull.
-    await create('shop', 'restored', third, api)
-    await runs('shop', 'restored')
-    await deletePods('shop/restored')
   })
 
   it('a full disk appears as the cause, with its node and its pod', async () => {

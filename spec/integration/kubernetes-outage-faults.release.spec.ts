@@ -252,10 +252,6 @@ describe('an outage drill with registries that fail in other ways than a closed 
   })
 
   it('waits once for a registry whose packets are dropped, and restarts a sidecar', async (test) => {
-    // The refusal has suspended the namespace until its next successful pull. One by digest leaves its build of the tag unchanged.
-    await create('bank', 'restored', spare, api.replace(/:main$/, `@${digests.bank}`))
-    await buildOf('bank', 'restored')
-    test.after(() => remove('bank', 'restored'))
     const rule = `table inet drill { chain out { type filter hook output priority 0; tcp dport { 443, ${port} } drop; }; }`
     for (const node of cluster.machines) await node.type('nft', rule)
     test.after(() => Promise.all(cluster.machines.map((node) => node.type('nft', 'delete table inet drill'))))

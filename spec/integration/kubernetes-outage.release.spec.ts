@@ -216,9 +216,6 @@ describe('an outage drill after the installation of the README', {
       waiting,
     )
     await kubectl('delete', 'pod/patched', '-n', 'bank', '--force')
-    // The refusal has suspended the namespace until its next successful pull.
-    await setSecret('bank', pullSecret)
-    await runIdleWorkloads()
     // A secret with the same content would pass the kubelet's own check of another namespace's pull.
     await setSecret('bank', { ...pullSecret, password: 'rotated' })
   })

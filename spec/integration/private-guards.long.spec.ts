@@ -1,6 +1,4 @@
 import assert from 'node:assert/strict'
-import { readFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
@@ -132,12 +130,7 @@ describe('private images beside a containerd without Starling', { skip: skipPref
   })
 
   describe("a registry's refusal", () => {
-    const isSaved = ({ starling }: LabNode, index: number, repository: string) =>
-      readFile(join(world.lab.diskOf(index), 'data', 'refused-pulls'), 'utf8').then(
-        (text) => starling.running && text.includes(repository),
-      )
-
-    it('suspends the namespace on every node, across restarts, until it pulls successfully', async () => {
+    it('leaves the namespace its image in a later outage, on every node', async () => {
       const { first, second, control } = world
       const image = await world.runInShop('refused/app')
       using refused = world.schedule(second, image.name, revoked)
@@ -147,28 +140,11 @@ describe('private images beside a containerd without Starling', { skip: skipPref
       )
       await backOff()
       image.set({ failsAt: 'challenge' })
-      assert.deepEqual([await refused.start(), await pulls(control, image.name)], [false, false])
-      assert.match((await world.explain(second, image.name)).verdict, /refused/)
-      refused[Symbol.dispose]()
-
-      await world.until('the other keeper saves the refusal', () => isSaved(first, 0, image.repository))
-      await Promise.all([first.starling.stop(), second.starling.stop()])
-      await first.starling.start()
-      await shows(first, image.name, 'namespaces')
-      using again = world.schedule(first, image.name, revoked)
-      assert.equal(await again.start(), false)
-      assert.match((await world.explain(first, image.name)).verdict, /refused/)
-      again[Symbol.dispose]()
-      await second.starling.start()
-
-      image.set({})
-      using renewed = world.schedule(first, image.name, shop)
-      assert.ok(await renewed.start())
-      image.set({ failsAt: 'challenge' })
-      await world.until('the suspension ends', () => world.starts(second, image.name, shop))
+      assert.deepEqual([await refused.start(), await pulls(control, image.name)], [true, false])
+      assert.ok(await world.starts(first, image.name, shop))
     })
 
-    it("suspends neither the namespace's other secrets, nor a pod whose second secret works", async () => {
+    it("affects neither the namespace's other secrets, nor a pod whose second secret works", async () => {
       const { first, second } = world
       const image = await world.runInShop('refused/other')
       const both = { ...shop, secrets: { old: secrets.expired, pull: secrets.valid } }

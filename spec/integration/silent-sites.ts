@@ -118,10 +118,7 @@ export async function startSilentSites(undo: AsyncDisposableStack) {
       assert.ok((await expectPull('old build', { withinSeconds: 4 })) < 20)
     }
 
-    /**
-     * Lets the pulling nodes request the registry once. Starling's own connections then show containerd's route. A failed pull of the
-     * pod's own image would suspend its namespace.
-     */
+    /** Lets the pulling nodes request the registry once. Starling's own connections then show containerd's route. */
     async function reach(nodes = pullers) {
       for (const node of nodes)
         if (kind === 'private') await pull(node, pullSecret, `${registry}/${repository}:absent`)

@@ -1,7 +1,7 @@
 // Which pulls the cluster serves: tags, private images and outages.
 
 import assert from 'node:assert/strict'
-import { readFile } from 'node:fs/promises'
+import { stat, writeFile } from 'node:fs/promises'
 import { before, describe, it } from 'node:test'
 import { impossibleDigest } from '../../lib/base/core/tag-check.ts'
 import { eventually } from '../support/eventually.ts'
@@ -175,34 +175,37 @@ changes(
   },
 )
 
-it("a refusal suspends a namespace on every node, across its own node's absence, until a pull succeeds", async (t) => {
-  t.after(() => cluster.reload({}))
-  await cluster.reload({ ...outageSettings, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' })
-  using lifetime = new DisposableStack()
-  const image = await runPrivateImage(lifetime)
-  const inOutage = async (node: TestNode) => {
+for (const [cause, failAt] of [
+  ['a pull with a rotated secret', (node, image) => node.pull(image, 'user:revoked')],
+  [
+    'a pull of a deleted tag',
+    async (node, image) => {
+      registry.denials.set(image.repository, 404)
+      return node.pull(image, credentials).finally(() => registry.denials.delete(image.repository))
+    },
+  ],
+] satisfies [string, (node: TestNode, image: PushedImage) => Promise<string>][])
+  it(`a namespace starts its private image in an outage that follows ${cause}`, async (t) => {
+    t.after(() => cluster.reload({}))
+    await cluster.reload({ ...outageSettings, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' })
+    using lifetime = new DisposableStack()
+    const image = await runPrivateImage(lifetime)
+    {
+      using _pod = b.schedule(image, 'shop')
+      assert.equal(await failAt(b, image), 'failed')
+    }
     using _ = cluster.outage()
-    using _pod = node.schedule(image, 'shop')
-    return await node.pull(image, credentials)
-  }
-  const hasSaved = (node: TestNode) => readFile(node.at('data', 'refused-pulls'), 'utf8')
-  {
-    using _pod = b.schedule(image, 'shop')
-    assert.equal(await b.pull(image, 'user:revoked'), 'failed')
-    await eventually(() => hasSaved(b), waits)
-  }
-  assert.equal(await inOutage(b), 'failed')
-  await b.restart({ ...outageSettings, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' })
-  await eventually(() => hasSaved(a), waits)
-  await b.stop()
-  assert.equal(await inOutage(a), 'failed')
-  await b.start()
-  await cluster.announced(a, image)
-  {
-    using _pod = b.schedule(image, 'shop')
-    assert.equal(await b.pull(image, credentials), 'peers')
-    await becomes(() => inOutage(a), 'peers')
-  }
+    // The other node has seen no refusal that it could reuse.
+    using _pod = a.schedule(image, 'shop')
+    assert.equal(await a.pull(image, credentials), 'peers')
+  })
+
+it('a node removes the files that only earlier releases write', async () => {
+  const names = ['refused-pulls', 'refused-pulls.new']
+  for (const name of names) await writeFile(b.at('data', name), '{}')
+  await b.restart({})
+  await cluster.settle()
+  for (const name of names) await assert.rejects(stat(b.at('data', name)), { code: 'ENOENT' })
 })
 
 it('a host gets a private image in an outage, unless it has a pod or runs Starling in one', async (t) => {

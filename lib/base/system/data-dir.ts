@@ -175,3 +175,12 @@ async function removeStaleLock(path: string, seen: string): Promise<void> {
   if ((await readOrEmpty(stalePath)) !== seen) await link(stalePath, path).catch(() => undefined)
   await rm(stalePath, { force: true })
 }
+
+/** The state files that only earlier releases write. Those releases also start without them. */
+export const obsoleteFiles = ['refused-pulls'] as const
+
+/** Call it with the directory's lock. A file that cannot be removed does no harm, so this never rejects. */
+export async function removeObsoleteFiles(dataDir: string): Promise<void> {
+  const names = obsoleteFiles.flatMap((name) => [name, `${name}.new`])
+  await Promise.allSettled(names.map((name) => rm(join(dataDir, name), { force: true })))
+}

@@ -96,10 +96,6 @@ export function userRecords(
   }
 }
 
-/** The users that have a record in a copy. */
-export const accountsOf = ({ registry, repository, users = [] }: KeptImage) =>
-  users.map(({ id: userId }) => ({ registry, repository, userId }))
-
 export function ruleServers({ catalog, membership }: PeerNetwork): ReturnType<ServerRulesOptions['servers']> {
   const announced = catalog
     .registries()

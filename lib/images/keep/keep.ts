@@ -23,7 +23,7 @@ import { lossesFile } from '../copies/lost-images.ts'
 import type { PullPriority } from '../copies/pull-priority.ts'
 import { Backlog } from './backlog.ts'
 import { currentPolicy } from './current-policy.ts'
-import { accountsOf, buildDescriber, keepCluster, ruleServers } from './keep-facts.ts'
+import { buildDescriber, keepCluster, ruleServers } from './keep-facts.ts'
 import { keepStore } from './keep-store.ts'
 import { Losses } from './losses.ts'
 import { MaskedPulls } from './masked-pulls.ts'
@@ -329,7 +329,6 @@ function keepOnNetwork(
       if (watched !== network()) {
         watched = network()
         watched?.catalog.onChanged((_, repositories) => clusterChanged(repositories))
-        watched?.tags.suspensions.followRecords(() => local.copies().flatMap(accountsOf))
         watched?.membership.onChange(() => clusterChanged(new Set([nodesRepository])))
         clusterChanged()
       }

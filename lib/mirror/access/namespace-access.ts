@@ -7,7 +7,6 @@ import { within } from '../../base/system/within.ts'
 import type { LimitedPulls } from './limited-pulls.ts'
 import type { OpenImages } from './open-images.ts'
 import { blockedBy, type NamespaceDecision, noPod, type OutageProof } from './outage-decision.ts'
-import type { PullOutcomes } from './pull-outcomes.ts'
 import type { ImageAccess, ImageFacts } from './rules/image-access.ts'
 import { podsWithoutServerError } from './rules/pull-errors.ts'
 import {
@@ -19,7 +18,6 @@ import {
   refreshingPods,
 } from './rules/pulling-pods.ts'
 import type { SilentRegistries } from './silent-registries.ts'
-import type { Suspensions } from './suspensions.ts'
 import { byDigest, type HeldImage } from './verdict.ts'
 
 export interface UseRecords {
@@ -58,9 +56,6 @@ export interface NamespaceAccessOptions {
   /** See `PullAttempts.hasTriedAll`. */
   readonly hasTriedAll: (name: PulledName) => Promise<boolean>
   readonly standalone: StandaloneFacts
-  readonly suspensions: Pick<Suspensions, 'has'>
-  /** Undefined outside a pod. */
-  readonly refusals: Pick<PullOutcomes, 'began' | 'ended' | 'observe'> | undefined
   /** See `decidingUrls`. */
   readonly manifestUrls: (image: HeldImage, isReported: (url: URL) => boolean) => Promise<readonly URL[]>
   /** Undefined outside a pod. */
@@ -102,12 +97,9 @@ export class NamespaceAccess {
 
   /** Like `decide`, for a pull that the registry would otherwise have to authorize. */
   async authorize(name: PulledName, entry: MirrorEntry | undefined): Promise<NamespaceDecision> {
-    const { refusals, log } = this.#options
-    if (entry === 'first') void refusals?.began(name)
-    else refusals?.ended(name)
+    const { log } = this.#options
     const decision = await this.decide(name, entry, { isPull: true })
     if (decision.state === 'served') {
-      refusals?.ended(name)
       const audience = decision.namespaces.length > 0 ? 'to its namespaces' : 'on a host without a kubelet'
       const cause = decision.proof === 'refused' ? 'it was public' : 'its registry is down'
       log.warn({ ...decision, ...name }, `a private image is served ${audience}: ${cause}`)
@@ -185,7 +177,7 @@ export class NamespaceAccess {
     entry: MirrorEntry | undefined,
     isPull: boolean,
   ): Promise<NamespaceDecision> {
-    const { images, records, suspensions, isDeclared, hasNoEndpoint, hasNeverResponded } = this.#options
+    const { images, records, isDeclared, hasNoEndpoint, hasNeverResponded } = this.#options
     const builds = records.buildsIn(name)
     const isNamed = (digest: Digest) =>
       digest === name.reference || records.taggedMs(name, digest) !== undefined
@@ -241,9 +233,6 @@ export class NamespaceAccess {
       else if (await this.#options.limits.areLimited(waiting, name)) proof = 'limited'
       if (proof !== undefined && !hasTriedAll) return { state: 'untried' }
     }
-    const suspended = waiting.find((pod) => suspensions.has({ ...name, userId: userIdOf(pod) }))
-    if (proof && suspended && !isRefused && !isDeclared(name.registry))
-      return blockedBy('suspended', suspended)
     if (proof && images.accessOf(image, 'down', { podRecords, ...factsOf(proof) }).isOpen)
       return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
     return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }
@@ -284,9 +273,8 @@ export class NamespaceAccess {
   }
 
   async #listPullers(name: PulledName): Promise<Pullers> {
-    const { listPods, listSandboxes, refusals } = this.#options
+    const { listPods, listSandboxes } = this.#options
     const all = (await listPods?.()) ?? []
-    refusals?.observe(all)
     const { naming, waiting } = pullingPods(all, name)
     const refreshing = waiting.length === 0 ? refreshingPods(naming, name) : []
     return refreshing.length === 0 || mayHidePull(await listSandboxes(), all, naming)

@@ -27,7 +27,6 @@ export type OutageProof =
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
  * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
- * - `suspended`: `pod` waits, and the registry has refused its user's last pull from the repository.
  * - `no-pod`: no pod waits for a build that it has run, and that a node can serve. `lacks` is set if a pod does wait.
  */
 export type NamespaceDecision =
@@ -41,7 +40,7 @@ export type NamespaceDecision =
   | { readonly state: 'unproven' | 'untried' }
   | { readonly state: 'no-pod'; readonly lacks?: 'record' | 'build'; readonly isAirGapped?: true }
 
-type Blocking = 'no-record' | 'other-build' | 'not-failing' | 'suspended'
+type Blocking = 'no-record' | 'other-build' | 'not-failing'
 
 export const noPod = { state: 'no-pod' } as const
 export const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
@@ -69,12 +68,6 @@ export function obstacleOf(
       return {
         reason: `the pod ${decision.pod} blocks it, because its status has no server error`,
         fix: `check that pod's secret, or if the registry is broken, ${declare}`,
-        ifBroken: declare,
-      }
-    case 'suspended':
-      return {
-        reason: `the pod ${decision.pod} has no access in an outage, because the registry last refused its namespace's pull secrets`,
-        fix: `wait for the registry, and delete that pod if it blocks others; if its secret is valid, ${declare}`,
         ifBroken: declare,
       }
     case 'unproven':

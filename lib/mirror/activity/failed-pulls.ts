@@ -35,8 +35,6 @@ export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>,
   readonly repositoryOf: (name: ManifestName) => RepositoryFacts
   /** Undefined unless Starling may list pods. */
   readonly listPods: ListPods | undefined
-  /** Observes each name that has failed because only its registry can authorize it. */
-  readonly onPrivateFailure?: (name: ManifestName, check: TagCheck) => void
   readonly health: Pick<RegistryHealth, 'list'>
   readonly limitOf?: (registry: string) => RateLimit | undefined
   /** Requests a part that containerd has just failed to download, which shows whether a rate limit is the cause. */
@@ -120,7 +118,6 @@ export class FailedPulls implements FailureObserver {
       obstacle,
     } as const
     this.#add(name, { cause, facts })
-    if (facts.isPrivate) this.#options.onPrivateFailure?.(name, check)
     return { cause, isMissing: check.state === 'missing' }
   }
 

@@ -20,7 +20,6 @@ import type { CloneGuard } from '../../cluster/peers/clone-guard.ts'
 import type { DeclaredOutages } from '../access/declared-outages.ts'
 import type { NamespaceAccess } from '../access/namespace-access.ts'
 import type { ImageAccessService } from '../access/service.ts'
-import type { Suspensions } from '../access/suspensions.ts'
 import type { LoadNetwork } from '../activity/cluster-load.ts'
 import type { FailedPulls } from '../activity/failed-pulls.ts'
 import type { FlightMemory } from '../flights/options.ts'
@@ -78,7 +77,6 @@ export interface NodeTags extends TagServices {
   readonly failures: FailedPulls
   readonly namespaces: NamespaceAccess
   readonly declarations: DeclaredOutages
-  readonly suspensions: Suspensions
   readonly hints: Service
   readonly withdrawn: Service
   storeChanged(change: StoreChange): void

@@ -14,7 +14,7 @@ export interface Authorization {
    * The registry's response to an anonymous request. `downgraded`: it leads from HTTPS to HTTP. `not-requested`: the image is an
    * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
    * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
-   * `suspended`: it is down, but has last refused that pod's secrets. `standalone-host`: it is down, and this node has no kubelet.
+   * `standalone-host`: it is down, and this node has no kubelet.
    * `policy`: it blocks the image.
    */
   readonly response:
@@ -24,7 +24,6 @@ export interface Authorization {
     | 'down'
     | 'namespaces'
     | 'standalone-host'
-    | 'suspended'
     | 'blocked'
     | 'policy'
     | 'waiting'
@@ -204,12 +203,6 @@ function authorizedPlan(
       return plan.outcome === 'cluster'
         ? { outcome: 'cluster', verdict: `${cause}, so ${plan.verdict} without its authorization` }
         : plan
-    case 'suspended':
-      return {
-        outcome: 'fails',
-        verdict: `${failure}, and has last refused the waiting pod's secrets`,
-        fix,
-      }
     case 'blocked':
       return {
         outcome: 'fails',

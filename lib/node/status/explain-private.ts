@@ -155,8 +155,6 @@ export async function explainPrivate(
     const text = `this host has no kubelet, so it gets ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'standalone-host'), outage }
   }
-  if (waiting?.state === 'suspended')
-    return { ...result('bad', who, 'suspended', adviceOn(name, waiting)), outage }
   if (waiting?.state === 'served') {
     const text = `the waiting pods of ${someOf(waiting.namespaces, 3)} get ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'namespaces'), outage }
@@ -169,14 +167,10 @@ export async function explainPrivate(
     return result('warning', who, 'waiting', adviceOn(name, waiting))
   if (isFailing) {
     if (hasSecondEntry && inOutage?.reason === 'namespaces') {
-      const except =
-        tags.suspensions.hasAny(name) && !isDeclared
-          ? '; it excludes those whose last pull the registry refused'
-          : ''
       const others = imageAccess.images.unverified.hasNeverResponded(registry)
         ? `for other pods, ${publishingFix(name)}`
         : undefined
-      const text = `it is private, and public.duringOutage is namespaces${except}`
+      const text = 'it is private, and public.duringOutage is namespaces'
       const step = result('warning', text, 'namespaces', (waiting && adviceOn(name, waiting)) ?? others)
       return { ...step, outage }
     }

@@ -6,6 +6,7 @@ import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { trustFileNames } from '../../base/config/trust-files.ts'
 import { systemErrorCode } from '../../base/core/errors.ts'
+import { obsoleteFiles } from '../../base/system/data-dir.ts'
 
 const uuid = '[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}'
 const anyOf = (...names: readonly string[]) => names.map(RegExp.escape).join('|')
@@ -28,13 +29,13 @@ const stateFiles = anyOf(
   'private-repositories',
   'public-images',
   'quarantine',
-  'refused-pulls',
   'registries',
   'registry-rates',
   'registry-responses',
   'tag-notes',
   'traffic',
   'withheld',
+  ...obsoleteFiles,
 )
 
 /** Each directory of Starling, by its relative path, and the files or links in it. They include what a crash leaves behind. */

@@ -36,12 +36,6 @@ describe('a private image under a rate limit', () => {
     ],
     ['is withheld from a pod without a record', [failed('guest', 429)], limited, 'no-pod'],
     [
-      'is withheld from a suspended user',
-      [failed('shop', 429)],
-      { ...limited, suspended: ['shop'] },
-      'suspended',
-    ],
-    [
       'is withheld before containerd has tried the registry',
       [failed('shop', 429)],
       { ...limited, entry: 'first' },

@@ -7,7 +7,7 @@ import type { Digest } from '../../../lib/base/core/digest.ts'
 import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
 import { type PodSandbox, userIdOf } from '../../../lib/base/core/pods.ts'
 import { LimitedPulls } from '../../../lib/mirror/access/limited-pulls.ts'
-import { NamespaceAccess, type NamespaceAccessOptions } from '../../../lib/mirror/access/namespace-access.ts'
+import { NamespaceAccess } from '../../../lib/mirror/access/namespace-access.ts'
 import { type ImageFacts, imageAccess } from '../../../lib/mirror/access/rules/image-access.ts'
 import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
 
@@ -48,7 +48,6 @@ export interface Situation {
   readonly entry?: MirrorEntry | 'only'
   readonly hasNoEndpoint?: boolean
   readonly failsForContainerd?: boolean
-  readonly suspended?: readonly string[]
   /** Outside a pod: the result of each check for a kubelet. */
   readonly kubeletChecks?: ('none' | 'found')[]
   readonly reference?: string
@@ -57,7 +56,6 @@ export interface Situation {
   readonly publicBuild?: Digest
   readonly withdrawn?: Readonly<Record<Digest, ImageFacts['withdrawal']>>
   readonly hasTriedAll?: boolean
-  readonly refusals?: NamespaceAccessOptions['refusals']
   /** The registry limits Starling's anonymous requests. */
   readonly limits?: 'anonymous'
   /** No holder serves its manifest. */
@@ -110,8 +108,6 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
       held: () => [older, digest],
       choose: async () => digest,
     },
-    suspensions: { has: ({ userId }) => situation.suspended?.map(idOf).includes(userId) === true },
-    refusals: situation.refusals,
     limits: new LimitedPulls({
       isLimited: async () => situation.limits !== undefined,
       clock: { monotonicMs: () => 0, wallMs: () => 0 },

@@ -289,19 +289,3 @@ for (const [title, ...args] of [
   ['without the setting', [pod('shop')], { mode: 'false' }],
 ] satisfies [string, ...Parameters<typeof allows>][])
   it(`refuses a private image ${title}`, async () => assert.equal(await allows(args[0], args[1]), false))
-
-it('only a pull that the registry gets can end a suspension, and not one that the cluster serves', async () => {
-  async function eventsOf(situation: Situation): Promise<string[]> {
-    const events: string[] = []
-    const refusals = {
-      began: async () => void events.push('began'),
-      ended: () => void events.push('ended'),
-      observe() {},
-    }
-    await decide([pod('shop')], { ...situation, refusals })
-    return events
-  }
-  assert.deepEqual(await eventsOf({ entry: 'first' }), ['began'])
-  assert.deepEqual(await eventsOf({ entry: 'first', silence: 'silent' }), ['began', 'ended'])
-  assert.deepEqual(await eventsOf(isUp), ['ended'])
-})

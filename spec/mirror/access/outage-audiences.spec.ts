@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { decide, digest, pod, running, type Situation } from './namespace-decisions.ts'
+import { decide, digest, pod, type Situation } from './namespace-decisions.ts'
 
 const host = (more: Situation = {}): Situation => ({
   mode: 'hosts',
@@ -8,7 +8,6 @@ const host = (more: Situation = {}): Situation => ({
   ...more,
 })
 const neverResponded = { facts: { hasNeverResponded: true } }
-const ran = { shop: [digest], bank: [digest] }
 
 for (const [title, situation, proof] of [
   ['in a confirmed outage', host(), 'confirmed'],
@@ -54,30 +53,5 @@ for (const [title, pods, situation, state] of [
     'no-pod',
   ],
   ['gets nothing without a second entry', [pod('shop')], { entry: 'only' }, 'no-pod'],
-  ['gets nothing while it is suspended', [pod('shop')], { suspended: ['shop'] }, 'suspended'],
-  [
-    'gets nothing from a silent registry while it is suspended',
-    [pod('shop')],
-    { suspended: ['shop'], entry: 'first', silence: 'silent' },
-    'suspended',
-  ],
-  [
-    'gets its image in a declared outage despite a suspension',
-    [pod('shop')],
-    { suspended: ['shop'], isDeclared: true },
-    'served',
-  ],
-  [
-    'gets nothing while a suspended one waits too',
-    [pod('shop'), pod('bank')],
-    { suspended: ['bank'], ran },
-    'suspended',
-  ],
-  [
-    'gets its image while a suspended one only runs it',
-    [pod('shop'), running('bank')],
-    { suspended: ['bank'], ran },
-    'served',
-  ],
 ] satisfies [string, object[], Situation, string][])
   it(`a namespace ${title}`, async () => assert.equal((await decide(pods, situation)).state, state))

@@ -4,26 +4,17 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import { declarationsFile } from '../../../lib/mirror/access/declared-outages.ts'
 import { privateRepositoriesFile } from '../../../lib/mirror/access/private-repositories.ts'
-import { suspensionsFile } from '../../../lib/mirror/access/suspensions.ts'
 import { withdrawalsFile } from '../../../lib/mirror/access/withdrawals.ts'
 import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { digestOf, nameOf, startWorld } from './access-world.ts'
 
 const digest = fakeDigest('1')
-const event = { registry: 'a.io', repository: 'app', userId: 'user', value: 2 }
 const image = { registry: 'a.io', repository: 'app', digest, isPresumed: false }
 const row = ['a.io', 'app', digest, digest, 7, false]
 
 for (const [name, open, key, valid, invalid] of [
   ['declared-outages', declarationsFile, 'registries', { 'a.io': 1 }, [[1], { 'a.io': 1, 'b.io': '1' }]],
-  [
-    'refused-pulls',
-    suspensionsFile,
-    'events',
-    [event],
-    [{}, [event, { ...event, userId: 1 }], [{ ...event, value: '3' }]],
-  ],
   [
     'private-repositories',
     privateRepositoriesFile,

@@ -10,9 +10,7 @@ import { LimitedUsers } from '../../../lib/mirror/access/limited-users.ts'
 import { OpenImages, type OpenImagesOptions } from '../../../lib/mirror/access/open-images.ts'
 import { PrivateRepositories } from '../../../lib/mirror/access/private-repositories.ts'
 import { Statements } from '../../../lib/mirror/access/statements.ts'
-import { Suspensions } from '../../../lib/mirror/access/suspensions.ts'
 import { UnverifiedRegistries } from '../../../lib/mirror/access/unverified-registries.ts'
-import type { HeldImage } from '../../../lib/mirror/access/verdict.ts'
 import { WithdrawalChecks } from '../../../lib/mirror/access/withdrawal-checks.ts'
 import { Withdrawals } from '../../../lib/mirror/access/withdrawals.ts'
 import { fakeCatalog, recordingLog } from '../../support/fake-cluster.ts'
@@ -193,25 +191,6 @@ separates('the knowledge that a repository is private', ofRepository, async ({ n
   await own.review()
   return [own, other].map((repositories) => (name) => repositories.has(name))
 })
-
-for (const how of ['record', 'suspect'] as const)
-  separates(`a ${how}ed refusal of a secret`, [...ofRepository, 'reference'], ({ node, peer }) => {
-    const [own, other] = [node, peer].map(
-      (one) =>
-        new Suspensions({
-          ...one,
-          ownPeerId: () => one.announced.peerId,
-          hasRecord: () => true,
-          periodMs: () => 1e6,
-          file: noFile,
-        }),
-    ) as [Suspensions, Suspensions]
-    const accountOf = (name: HeldImage) => ({ ...name, userId: name.reference })
-    const event = own.eventOf(accountOf(image), 'refusal')
-    if (how === 'record') own.record(event)
-    else own.suspect([event])
-    return [own, other].map((suspensions) => (name) => suspensions.has(accountOf(name)))
-  })
 
 separates("a rate limit on a user's secrets", ['registry', 'reference'], ({ node }) => {
   const users = new LimitedUsers(node.clock)

@@ -8,12 +8,6 @@ const onHost = () => ({ mode: 'hosts', kubeletChecks: ['none', 'none'] }) satisf
 
 for (const [title, pods, situation, state] of [
   ['goes to a namespace that has run it', [pod('shop')], refused, 'served'],
-  [
-    'goes to a suspended namespace that has run it',
-    [pod('shop')],
-    { ...refused, suspended: ['shop'] },
-    'served',
-  ],
   ['goes to no namespace that has not run it', [pod('shop'), pod('bank')], refused, 'no-record'],
   ['is first left to the registry', [pod('shop')], { ...refused, entry: 'first' }, 'unproven'],
   ["waits for a pod's further secrets", [pod('shop')], { ...refused, hasTriedAll: false }, 'untried'],

@@ -183,7 +183,7 @@ export async function startNodes(
     const network = { catalog, membership, imageAccess, machineTags, tags, manifests: { read } }
     const lists = { ...listViews(() => network as never, clock), images: () => [] }
     const views = withOutageOutlook(lists, { clock, settings, mirror: { network: () => network } } as never)
-    for (const service of [catalog, imageAccess, tags.notes, tags.suspensions]) await service.start()
+    for (const service of [catalog, imageAccess, tags.notes]) await service.start()
     for (const other of others) catalog.setOriginState(other, 'live', mirrors.names)
     const peer = (other: PeerId) => keepers.get(other)
     const keep =
@@ -227,13 +227,7 @@ export async function startNodes(
       },
       stop() {
         store.listener = () => {}
-        return Promise.all([
-          keep?.stop(),
-          imageAccess.stop(),
-          tags.notes.stop(),
-          tags.suspensions.stop(),
-          catalog.stop(),
-        ])
+        return Promise.all([keep?.stop(), imageAccess.stop(), tags.notes.stop(), catalog.stop()])
       },
     }
   }
