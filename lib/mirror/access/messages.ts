@@ -1,4 +1,6 @@
 import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
+import type { PeerId } from '../../base/core/peer-id.ts'
 import { FieldWriter, readVersioned } from '../../base/core/wire.ts'
 import type { AccessVerdict } from './verdict.ts'
 
@@ -33,15 +35,19 @@ export interface EvidenceReport {
   readonly isRegistryUp?: boolean
   /** The response to `recheck`: every host has failed for the peer. */
   readonly isRegistryDown?: boolean
-  /** With `isRegistryUp`: it responds only with a rate limit. Absent from a node of 0.14.0. */
+  /** With `isRegistryUp`: it responds only with a rate limit. */
   readonly isRegistryLimited?: boolean
 }
 
-/** The most queries in one request. Each gets a response frame, in the same order. */
-export const maxBatch = 256
+/** The most queries in one request of 0.15.0. */
+const maxBatch = 256
 const maxQuerySizeBytes = 2_048
+const maxReportSizeBytes = 512
+const readTimeoutMs = 2_000
+/** The peer queries the registry first. */
+const recheckTimeoutMs = 4_500
 
-/** `further` repeats, with one complete query each. */
+/** Only 0.15.0 sends `further`, which repeats with one complete query each. */
 const queryField = { registry: 1, repository: 2, digest: 3, reference: 4, purpose: 5, further: 6 } as const
 /** The numbers 2, 6, 14 and 18 are reserved. */
 const reportField = {
@@ -55,20 +61,29 @@ const manifestField = { isPresent: 3, isPublic: 4, age: 5, isVerified: 7, source
 const tagField = { isPresent: 9, isPublic: 10, age: 11, isVerified: 12, source: 13 }
 const textFields: readonly number[] = [manifestField.source, tagField.source, reportField.partOf]
 
-export function encodeQuery(query: EvidenceQuery, further: readonly EvidenceQuery[] = []): Uint8Array {
+/** @throws the errors of `PeerRpc.request` */
+export async function askPeer(rpc: PeerRpc, peerId: PeerId, query: EvidenceQuery): Promise<EvidenceReport> {
+  const [frame] = await rpc.request(peerId, rpcProtocols.reached, encodeQuery(query), {
+    timeoutMs: query.purpose === 'recheck' ? recheckTimeoutMs : readTimeoutMs,
+    maxAnswerSizeBytes: maxReportSizeBytes,
+  })
+  return frame === undefined ? { wasReached: false } : decodeReport(frame)
+}
+
+export function encodeQuery(query: EvidenceQuery): Uint8Array {
   const { registry, repository, digest, reference, purpose } = query
-  const writer = new FieldWriter()
+  return new FieldWriter()
     .string(queryField.registry, registry)
     .string(queryField.repository, repository)
     .string(queryField.digest, digest ?? '')
     .string(queryField.reference, reference)
     .uint(queryField.purpose, purposes.indexOf(purpose))
-  for (const one of further) writer.bytes(queryField.further, encodeQuery(one))
-  return writer.finishVersioned()
+    .finishVersioned()
 }
 
 /**
- * Returns the first query and the further ones, up to `maxBatch` in all.
+ * Returns the first query and the further ones, each of which needs a response frame in the same order. A node of 0.15.0 would repeat
+ * the skipped ones concurrently, and exceed a peer's limit on requests.
  * @throws StarlingError WIRE_MALFORMED
  */
 export function decodeQueries(frame: Uint8Array): EvidenceQuery[] {

@@ -58,7 +58,7 @@ export class OpenImages {
     this.#options = options
     this.peers = new SharedEvidence(options)
     this.unverified = new UnverifiedRegistries(options.clock, options.evidence)
-    this.witnesses = new OutageWitnesses(options.client, this.peers)
+    this.witnesses = new OutageWitnesses(options.client, this.peers, options.clock)
     this.#probes = new AccessProbes({
       ...options,
       onResult: (registry, { result }) => {

@@ -1,5 +1,7 @@
 import type { OutageCheck, OutageCheckMode } from '../../adapters/upstream/outage-check.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
+import { createLru } from '../../base/core/lru.ts'
+import type { Clock } from '../../base/core/ports.ts'
 import { upTo } from '../../base/system/within.ts'
 import type { EvidenceReport } from './messages.ts'
 import {
@@ -14,25 +16,31 @@ import { type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
 const maxChecks = 256
 const ownHeadStartMs = 500
+/** The peers' reports about a registry count for this long after the query has begun. */
+const sharedMs = 2_000
 
-/** One query of the peers about an image. */
+/** One query of the peers about a registry. It names the image of its first caller. */
 interface Hearing {
+  readonly startedMs: number
+  isRunning: boolean
   /** It grows until `recipients` resolves. */
   readonly reports: WitnessReport[]
   readonly recipients: Promise<number>
 }
 
 /**
- * Establishes that a registry fails for other nodes too. A missing report is no proof of that. Concurrent callers share the requests
- * about one image, but never those about another.
+ * Establishes that a registry fails for other nodes too. A missing report is no proof of that. All images of a registry share
+ * the peers' reports. Each has its own check on this node, because a registry may fail for only one repository.
  */
 export class OutageWitnesses {
   readonly #client: Pick<RegistryClient, 'checkOutage'>
   readonly #peers: SharedEvidence
   readonly #running = new Map<string, Promise<OutageCheck>>()
-  readonly #hearings = new Map<string, Hearing>()
+  readonly #hearings = createLru<string, Hearing>(maxChecks)
+  readonly #clock: Clock
 
-  constructor(client: Pick<RegistryClient, 'checkOutage'>, peers: SharedEvidence) {
+  constructor(client: Pick<RegistryClient, 'checkOutage'>, peers: SharedEvidence, clock: Clock) {
+    this.#clock = clock
     this.#client = client
     this.#peers = peers
   }
@@ -71,20 +79,28 @@ export class OutageWitnesses {
   }
 
   async #hear(image: HeldImage, checking: Promise<OutageCheck>, timeoutMs: number): Promise<Testimony> {
-    const key = `${keyOf(image)} ${image.digest}`
-    const hearing = this.#hearings.getOrInsertComputed(key, () => {
-      const reports: WitnessReport[] = []
-      const asking = this.#peers.learn(image, 'cluster', 'recheck', (report) =>
-        reports.push(...viewIn(report)),
-      )
-      return { reports, recipients: asking.finally(() => this.#hearings.delete(key)) }
-    })
+    const hearing = this.#hearingOf(image)
     const [own, recipients] = await Promise.all([checking, upTo(timeoutMs, hearing.recipients)])
     return { own, reports: hearing.reports, isAlone: recipients === 0 }
+  }
+
+  #hearingOf(image: HeldImage): Hearing {
+    const [known, startedMs] = [this.#hearings.get(image.registry), this.#clock.monotonicMs()]
+    // A peer that does not know the first caller's image reports nothing, but it may know the next one.
+    if (known?.isRunning || (known?.reports.length && startedMs - known.startedMs < sharedMs)) return known
+    const reports: WitnessReport[] = []
+    const recipients = this.#peers
+      .learn(image, 'cluster', 'recheck', (report) => reports.push(...viewIn(report)))
+      .finally(() => {
+        hearing.isRunning = false
+      })
+    const hearing = { startedMs, isRunning: true, reports, recipients }
+    this.#hearings.set(image.registry, hearing)
+    return hearing
   }
 }
 
 function viewIn({ isRegistryUp, isRegistryDown, isRegistryLimited }: EvidenceReport): WitnessReport[] {
   if (!isRegistryUp) return isRegistryDown ? ['down'] : []
-  return [isRegistryLimited === undefined ? 'responds' : isRegistryLimited ? 'limited' : 'up']
+  return [isRegistryLimited ? 'limited' : 'up']
 }

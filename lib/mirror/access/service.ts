@@ -24,10 +24,9 @@ import { AirGaps, type AirGapsOptions } from './air-gaps.ts'
 import { type Basis, basisOf } from './basis.ts'
 import { Endpoints, type EndpointsOptions } from './endpoints.ts'
 import { Evidence } from './evidence.ts'
-import { EvidenceRequests } from './evidence-requests.ts'
 import { type GrantFacts, Grants } from './grants.ts'
 import { HeldImages, stepIntervalMs } from './held-images.ts'
-import { decodeQueries, encodeReport } from './messages.ts'
+import { askPeer, decodeQueries, encodeReport } from './messages.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
 import { PrivateRepositories, privateRepositoriesFile } from './private-repositories.ts'
 import { checkPull } from './pull-checks.ts'
@@ -117,7 +116,6 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
   })
   const rankOf = (image: HeldImage) => precedingHolders(image, options).length
   const checks = new WithdrawalChecks({ ...options, withdrawals, endpoints, evidence, grants, rankOf })
-  const queries = new EvidenceRequests(options.rpc)
   const images = new OpenImages({
     ...options,
     withdrawals,
@@ -125,7 +123,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     evidence,
     grants,
     askPeers: (query, audience) =>
-      recipients(query, audience, options).map((peerId) => queries.ask(peerId, query)),
+      recipients(query, audience, options).map((peerId) => askPeer(options.rpc, peerId, query)),
   })
   const airGaps = new AirGaps({ client: options.client, unverified: images.unverified, clock: options.clock })
   const usesEvidence = () => settings().mode !== 'list' || hasOutageException(settings())

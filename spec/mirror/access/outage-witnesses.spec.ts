@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { OutageCheck } from '../../../lib/adapters/upstream/outage-check.ts'
+import { systemClock } from '../../../lib/base/system/clock.ts'
 import { decodeReport, encodeReport } from '../../../lib/mirror/access/messages.ts'
 import { OutageWitnesses } from '../../../lib/mirror/access/outage-witnesses.ts'
 import { failsForAll } from '../../../lib/mirror/access/rules/witness-reports.ts'
@@ -13,7 +14,6 @@ const image = { registry: 'r.test', repository: 'app', reference: '1', digest: f
 const reportOf = {
   up: { isRegistryUp: true, isRegistryLimited: false },
   limited: { isRegistryUp: true, isRegistryLimited: true },
-  'up in 0.14.0': { isRegistryUp: true },
   down: { isRegistryDown: true },
   unclear: {},
 }
@@ -30,7 +30,12 @@ function setUp(own: OutageCheck, viewsOf: (asked: HeldImage) => readonly (keyof 
     counts.checks++
     return own
   }
-  return { counts, witnesses: new OutageWitnesses({ checkOutage }, { learn } as SharedEvidence) }
+  const clock = { nowMs: 0, monotonicMs: () => clock.nowMs, wallMs: () => 0 }
+  return {
+    counts,
+    clock,
+    witnesses: new OutageWitnesses({ checkOutage }, { learn } as SharedEvidence, clock),
+  }
 }
 
 for (const [own, reports, expected] of [
@@ -52,12 +57,9 @@ for (const [own, reports, expected] of [
 for (const [own, reports, expected] of [
   ['limited', [], true],
   ['limited', ['limited', 'down'], true],
-  ['limited', ['up in 0.14.0'], false],
-  ['limited', ['limited', 'up in 0.14.0'], true],
   ['limited', ['limited', 'up'], false],
   ['limited', ['unclear'], false],
   ['down', ['limited'], true],
-  ['down', ['down', 'up in 0.14.0'], false],
   ['down', ['unclear'], false],
   ['unclear', ['unclear'], true],
   ['unclear', ['up'], false],
@@ -73,16 +75,25 @@ it("a late success of the node's own check overrules its peers' failures", () =>
   assert.equal(failsForAll({ own: 'up', reports: ['down'], isAlone: false }), undefined)
 })
 
-it('a crowd shares one query for each image, and a later caller gets a new one', async () => {
-  const { witnesses, counts } = setUp('down', ({ reference }) => [reference === '1' ? 'down' : 'up'])
-  const crowd = Array.from({ length: 100 }, (_, index) => ({ ...image, reference: String(index % 2) }))
-  assert.deepEqual(
-    await Promise.all(crowd.map((one) => witnesses.confirm(one, 60_000))),
-    crowd.map(({ reference }) => (reference === '1' ? 'down' : 'up-for-peer')),
-  )
-  assert.deepEqual(counts, { checks: 2, queries: 2 })
-  await witnesses.confirm(image, 60_000)
-  assert.deepEqual(counts, { checks: 3, queries: 3 })
+it("a registry's images share one query of the peers for two seconds, but each has its own check", async () => {
+  const { witnesses, counts, clock } = setUp('down', () => ['down'])
+  const crowd = Array.from({ length: 100 }, (_, index) => ({ ...image, repository: `app-${index % 50}` }))
+  const verdicts = await Promise.all(crowd.map((one) => witnesses.confirm(one, 60_000)))
+  assert.deepEqual([new Set(verdicts), counts], [new Set(['down']), { checks: 50, queries: 1 }])
+  for (const [nowMs, queries] of [
+    [1_999, 1],
+    [2_000, 2],
+  ] as const) {
+    clock.nowMs = nowMs
+    await witnesses.confirm(image, 60_000)
+    assert.equal(counts.queries, queries)
+  }
+})
+
+it('a query that no peer could answer does not stand for the next image', async () => {
+  const { witnesses } = setUp('down', ({ reference }) => [reference === 'unknown' ? 'unclear' : 'down'])
+  assert.equal(await witnesses.confirm({ ...image, reference: 'unknown' }, 60_000), 'unclear')
+  assert.equal(await witnesses.confirm(image, 60_000), 'down')
 })
 
 it('concurrent checks share a request only with those that wait equally long', async () => {
@@ -91,7 +102,7 @@ it('concurrent checks share a request only with those that wait equally long', a
     modes.push(mode)
     return mode === 'patient' ? 'up' : 'down'
   }
-  const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence)
+  const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence, systemClock)
   const checks = (['usual', 'patient', 'patient'] as const).map((mode) => witnesses.check(image, mode))
   assert.deepEqual(await Promise.all(checks), ['down', 'up', 'up'])
   assert.deepEqual(modes, ['usual', 'patient'])

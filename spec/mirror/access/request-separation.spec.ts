@@ -39,22 +39,26 @@ for (const isFinished of [false, true])
     },
   ])
 
-separates('a running check for an outage', ofTag, () => [
+separates('a running check for an outage', ofTag, ({ node }) => [
   async (name) => {
     const checkOutage = async (one: Partial<HeldImage>) => (isSame(one, ...ofTag) ? 'down' : 'up')
-    const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence)
+    const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence, node.clock)
     return (await Promise.all([witnesses.check(image), witnesses.check(name)]))[1] === 'down'
   },
 ])
 
-separates("the peers' running reports of an outage", [...ofTag, 'digest'], () => [
+separates("the peers' running reports of an outage", ['registry'], ({ node }) => [
   async (name) => {
     const learn: SharedEvidence['learn'] = async (one, _audience, _purpose, onReport) => {
-      const isRegistryDown = isSame(one, ...ofTag, 'digest')
+      const isRegistryDown = isSame(one, 'registry')
       onReport?.({ wasReached: true, isRegistryDown, isRegistryUp: !isRegistryDown })
       return 1
     }
-    const witnesses = new OutageWitnesses({ checkOutage: async () => 'down' }, { learn } as SharedEvidence)
+    const witnesses = new OutageWitnesses(
+      { checkOutage: async () => 'down' },
+      { learn } as SharedEvidence,
+      node.clock,
+    )
     return (await Promise.all([image, name].map((one) => witnesses.confirm(one, 60_000))))[1] === 'down'
   },
 ])

@@ -3,8 +3,7 @@
 /** One node's view of a registry. `unclear`: the cause may be that node's own proxy or CAs. */
 export type RegistryView = 'up' | 'limited' | 'down' | 'unclear'
 
-/** A node of 0.14.0 reports a rate limit like a working registry, so it `responds`. */
-export type WitnessReport = Exclude<RegistryView, 'unclear'> | 'responds'
+export type WitnessReport = Exclude<RegistryView, 'unclear'>
 
 export interface Testimony {
   readonly own: RegistryView
@@ -33,6 +32,5 @@ export function outageVerdict({ own, reports, isAlone }: Testimony): OutageVerdi
 export function failsForAll({ own, reports, isAlone }: Testimony): boolean | undefined {
   if (own === 'up') return undefined
   if (reports.includes('up')) return false
-  if (own !== 'limited' && reports.includes('responds')) return false
-  return reports.some((report) => report !== 'responds') || isAlone || own === 'unclear'
+  return reports.length > 0 || isAlone || own === 'unclear'
 }
