@@ -2,7 +2,7 @@ import { headStartMs, tagCheckMs } from '../../adapters/upstream/tag-check.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo, within } from '../../base/system/within.ts'
 import type { HeldImage } from './verdict.ts'
 
 /** After this time without a pull, the next one waits for the peers again. */
@@ -41,7 +41,6 @@ export class SilentRegistries {
   /** Waits for one response of a working registry, and otherwise until it is silent. Never rejects. */
   async find(image: HeldImage): Promise<'silent' | 'page' | undefined> {
     const { check, hasPage, hasSilentEndpoint } = this.#options
-    if (this.#options.hasJustRefused?.(image)) return undefined
     const wasSilent = hasSilentEndpoint(image.registry)
     // A confirmation ends with its outage.
     if (!wasSilent) this.#confirmedAtMs.delete(image.registry)
@@ -67,7 +66,9 @@ export class SilentRegistries {
    */
   async isDown(image: HeldImage, isPull: boolean): Promise<boolean> {
     const { fails, confirmOutage, hasJustRefused } = this.#options
-    if (isPull && hasJustRefused?.(image)) return false
+    // Each of a pod's secrets would wait for a slow registry again, so its refusal stands unless it fails promptly now.
+    if (isPull && hasJustRefused?.(image))
+      return (await upTo(headStartMs, fails(image))) === true && confirmOutage(image)
     const own = isPull ? fails(image) : within(tagCheckMs, fails(image)).catch(() => false)
     return allHold([own, confirmOutage(image)])
   }

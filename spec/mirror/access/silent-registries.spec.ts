@@ -88,8 +88,13 @@ it('waits for a slow check to find a page, although the peers take it for a work
   assert.equal(await setUp().find({ check, wasSilent: false, peers: false, hasPage: true }), 'page')
 })
 
-it("checks nothing for a pod's next secret", async () => {
-  const { state, find, isDown } = setUp()
-  assert.equal(await find({ check: never, hasJustRefused: true }), undefined)
-  assert.deepEqual([await isDown({ fails: never }), state.queries], [false, 0])
+it('finds an outage that begins just after a refusal', async () => {
+  const { find, isDown } = setUp()
+  assert.equal(await find({ hasJustRefused: true }), 'silent')
+  assert.equal(await isDown({}), true)
+})
+
+it("delays a pod's next secret only briefly at a slow registry, and queries no peer", async () => {
+  const { state, isDown } = setUp()
+  assert.deepEqual([await isDown({ fails: never, hasJustRefused: true }), state.queries], [false, 0])
 })
