@@ -91,10 +91,10 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     await cri.pull(name)
   }
 
-  async function uninstallBoth(options = ['--yes']): Promise<void> {
+  async function uninstallBoth(): Promise<void> {
     await onBoth(async (host) => {
       const before = await startOf(host, 'containerd')
-      await host.type('starling', 'uninstall', ...options, '--restart-containerd')
+      await host.type('starling', 'uninstall', '--yes', '--restart-containerd')
       assert.notEqual(await startOf(host, 'containerd'), before)
       assert.equal(await unitProperty(host, 'containerd', 'ActiveState'), 'active\n')
       assert.equal(await host.type('systemctl', 'list-units', '--all', '--no-legend', 'starling*'), '')
@@ -191,7 +191,6 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
       await host.type('systemctl', 'restart', 'starling')
       await pullFromPeer(server, agent)
     }
-    // The last release has no prompt.
-    await uninstallBoth([])
+    await uninstallBoth()
   })
 })

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe } from 'node:test'
-import { kept, lastVersion, nextVersion, skip, useLab } from './kubernetes/release-lab.ts'
+import { lastVersion } from '../support/released.ts'
+import { kept, nextVersion, skip, useLab } from './kubernetes/release-lab.ts'
 
 describe('the life of a release', { skip }, () => {
   const step = useLab('helm')

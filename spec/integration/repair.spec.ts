@@ -260,7 +260,7 @@ for (const release of skipLab ? [] : await testedReleases()) {
       const { id, carrier } = await start(one, failing)
       await assert.rejects(pull(two, carrier))
       const path = `/v2/team/e/manifests/${carrier.split('@')[1]}?ns=${registry}`
-      assert.equal((await one.starling.fetch(`${path}&hop=1`)).status, 404)
+      assert.equal((await one.starling.fetch(path, { headers: { 'starling-hop': '1' } })).status, 404)
       await assert.rejects(pull(one, carrier, false))
       assert.equal((await call(one, 'repair-end', { id, pullError: '' }))?.failure?.code, 'REGISTRY_REFUSED')
       await assert.rejects(pull(one, carrier))

@@ -42,9 +42,7 @@ describe('servers of the released version', { skip: skipWithoutReleased() }, () 
   it('replicate their state with upgraded servers, which block the names of revoked nodes', async () => {
     const [released, current] = [await releasedBin(), await builtBin()]
     await using nodes = await createJoinedNodes({ bin: released })
-    // The versions have different defaults, and a difference in this key is reported as a problem.
-    const shared = { private: 'credentials' }
-    const config = { ...shared, 'embedded-registry': true }
+    const config = { 'embedded-registry': true }
     const first = await nodes.add('server-1', { role: 'server', config })
     await first.start()
     const through = { server: first, token: await firstToken(first, 'server') }
@@ -52,7 +50,7 @@ describe('servers of the released version', { skip: skipWithoutReleased() }, () 
     const token = await firstToken(first, 'node')
     const agents: ClusterNode[] = []
     for (const name of ['a1', 'a2', 'a3']) {
-      agents.push(await nodes.add(name, { config: shared, through: { server: first, token } }))
+      agents.push(await nodes.add(name, { through: { server: first, token } }))
     }
     await Promise.all([second, ...agents].map((node) => node.start()))
     await admin(first, 'node-revoke', { name: 'a1' })

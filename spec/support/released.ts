@@ -10,8 +10,9 @@ import { skipWithout } from './requirements.ts'
 import type { TempFolder } from './temp-folder.ts'
 import { mayFetch, testCache } from './test-cache.ts'
 
-/** Version 0.15.0: the only release that must share a cluster with this version, and the target of a rollback. */
+/** The only release that must share a cluster with this version, and the target of a rollback. */
 const lastRelease = 'd15b2222'
+export const lastVersion = '0.15.0'
 
 /** The build is cached, because it is slow and a commit never changes. */
 const builtDir = join(projectDir, 'node_modules', '.cache', `starling-${lastRelease}`)
@@ -25,10 +26,23 @@ const unusedTools = ['@biomejs/biome', 'axe-core', 'typescript']
 export function skipWithoutReleased(): string | false {
   if (existsSync(builtDir) || existsSync(cachedDir)) return false
   if (!mayFetch()) return 'the build of the last release needs to download its libraries'
-  const missing = skipWithout('git', 'npm', 'tar')
+  return skipWithout('npm') || skipWithoutCommit(lastRelease)
+}
+
+/** For the `skip` option of tests that call `extractCommit`. */
+export function skipWithoutCommit(commit: string): string | false {
+  const missing = skipWithout('git', 'tar')
   if (missing !== false) return missing
-  const found = spawnSync('git', ['cat-file', '-e', `${lastRelease}^{commit}`], { cwd: projectDir })
-  return found.status === 0 ? false : `the history of this clone has no commit ${lastRelease}`
+  const found = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: projectDir })
+  return found.status === 0 ? false : `the history of this clone has no commit ${commit}`
+}
+
+/** Writes the files of a commit into `dir`: all of them, or those below `paths`. */
+export async function extractCommit(commit: string, dir: string, ...paths: readonly string[]): Promise<void> {
+  await mkdir(dir, { recursive: true })
+  const archive = join(dir, 'source.tar')
+  await runOrFail('git', ['archive', '--output', archive, commit, ...paths], { cwd: projectDir })
+  await runOrFail('tar', ['-xf', archive, '-C', dir])
 }
 
 /** The `starling` of the last release, built from the history once for this user. Returns the path of the program. */
@@ -62,10 +76,7 @@ export async function releasedSource(): Promise<TempFolder> {
   const path = join(projectDir, '.tmp', `released-${lastRelease}-${process.pid}`)
   const remove = () => rmSync(path, { recursive: true, force: true })
   const forget = onEarlyExit(remove)
-  await mkdir(path, { recursive: true })
-  const archive = join(path, 'source.tar')
-  await runOrFail('git', ['archive', '--output', archive, lastRelease], { cwd: projectDir })
-  await runOrFail('tar', ['-xf', archive, '-C', path])
+  await extractCommit(lastRelease, path)
   await installLibraries(path)
   return {
     path,

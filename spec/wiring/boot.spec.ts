@@ -130,7 +130,7 @@ describe('a serving node', () => {
     const map = await holder.request(`https://${address}${layerPath(image)}&chunk-map=1`, tlsOf(keys.full))
     assert.equal(`sha256:${hash('sha256', Buffer.concat(await map.toArray()))}`, image.layer)
     const secret = await cluster.seed(holder, 'private/*:1')
-    const tag = `${root}/${secret.repository}/manifests/1?${ns}&hop=1`
+    const tag = `${root}/${secret.repository}/manifests/1?${ns}`
     for (const name of ['starling-hop', 'starling-exact'])
       assert.equal(await statusOf(tag, { headers: { [name]: '1' } }), 404, name)
   })

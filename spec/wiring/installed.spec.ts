@@ -36,13 +36,13 @@ changes(
   async (t) => {
     for (const paused of [false, true]) {
       const revisions = [
-        { version: '0.14.0', values: { shareLatest: true } },
+        { version: '0.15.0', values: { shareLatest: true } },
         { version: '99.0.0', values: { paused } },
       ]
       const cluster = installed({ revisions })
       assert.match(await run(t, cluster, 'rollback'), /shareLatest/)
       const { version: restored, values, description } = releaseOf(cluster) ?? {}
-      assert.deepEqual([restored, values?.shareLatest, description], ['0.14.0', true, 'Rollback to 1'])
+      assert.deepEqual([restored, values?.shareLatest, description], ['0.15.0', true, 'Rollback to 1'])
       assert.deepEqual(cluster.names('Pod'), paused ? [] : agents)
     }
   },
@@ -51,31 +51,35 @@ changes(
 describe('kubectl starling rollback', () => {
   it('selects a version with --to, and fails if its pods crash', async (t) => {
     const cluster = installed({
-      revisions: ['0.14.0', '0.15.0', '99.0.0'].map((one) => ({ version: one, values: {} })),
+      revisions: ['0.15.0', '0.16.0', '99.0.0'].map((one) => ({ version: one, values: {} })),
     })
     cluster.crashing.set('starling-a', 'always')
-    await run(t, cluster, 'rollback --to=0.14.0', 1)
-    assert.equal(releaseOf(cluster)?.version, '0.14.0')
+    await run(t, cluster, 'rollback --to=0.15.0', 1)
+    assert.equal(releaseOf(cluster)?.version, '0.15.0')
   })
 
-  it('refuses a version before 0.14.0, also during a pause', async (t) => {
-    const cluster = installed({ revisions: ['0.13.0', version].map((one) => ({ version: one, values: {} })) })
+  it('refuses a version before 0.15.0, also during a pause', async (t) => {
+    const cluster = installed({ revisions: ['0.14.0', version].map((one) => ({ version: one, values: {} })) })
     pause(cluster)
-    for (const command of ['rollback', 'rollback --to=0.13.0'])
-      assert.match(await run(t, cluster, command, 1), /0\.13\.0.*0\.14\.0/)
+    for (const command of ['rollback', 'rollback --to=0.14.0'])
+      assert.match(await run(t, cluster, command, 1), /0\.14\.0.*0\.15\.0/)
     assert.equal(cluster.helm.history().length, 2)
   })
 
-  it("warns if the earlier chart's defaults protect and keep no image, and check no tag", async (t) => {
-    const revisions = [
-      { version: '0.14.0', values: {}, defaults: { private: '', keepUsed: { enabled: false } } },
-      { version: '99.0.0', values: {}, defaults: { private: 'credentials', keepUsed: { enabled: true } } },
-    ]
-    const output = await run(t, installed({ revisions }), 'rollback --dry-run')
-    assert.match(output, /without keepUsed.*without private.*without resolveTags/s)
-    const values = { private: 'credentials', resolveTags: 'current' }
-    const safe = installed({ revisions: revisions.map((one) => ({ ...one, values })) })
-    assert.doesNotMatch(await run(t, safe, 'rollback --dry-run'), /without (private|resolveTags)/)
+  it("warns if the earlier revision's values protect and keep no image, and check no tag", async (t) => {
+    const planFor = (values: Record<string, unknown>) => {
+      const defaults = { private: '', resolveTags: '', keepUsed: { enabled: true } }
+      const revisions = [
+        { version: '0.15.0', values, defaults },
+        { version: '99.0.0', values: { private: 'credentials', resolveTags: 'current' }, defaults },
+      ]
+      return run(t, installed({ revisions }), 'rollback --dry-run')
+    }
+    assert.match(
+      await planFor({ private: [], resolveTags: true, keepUsed: { enabled: false } }),
+      /without keepUsed.*without private.*without resolveTags/s,
+    )
+    assert.doesNotMatch(await planFor({}), /without (keepUsed|private|resolveTags)/)
   })
 
   it('keeps a pause that a patch or the command has started', async (t) => {

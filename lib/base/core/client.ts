@@ -4,7 +4,7 @@
 /**
  * - `containerd`: this node's containerd, or any other program that pulls through this node's mirror.
  * - `starling`: a command or a background copy of this node.
- * - `peer`: another member, or a containerd that a node of 0.14.0 has redirected.
+ * - `peer`: another member.
  * - `new-node`: the containerd of a node on which Starling does not run yet, through its boot entry.
  */
 export type ClientRole = 'containerd' | 'starling' | 'peer' | 'new-node'

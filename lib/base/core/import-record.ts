@@ -15,9 +15,6 @@ export interface ImportRecord {
   readonly platforms: readonly string[]
   /** Absent until lib/images/import/cluster/migrate-pins.ts has converted the record. */
   readonly sizeBytes?: number
-  /** Both lists are always empty. They are written because 0.14.0 rejects a record without them after a rollback. */
-  readonly holders: readonly string[]
-  readonly missed: readonly string[]
 }
 
 /** The origin that `starling images --pinned` shows. */
@@ -34,7 +31,7 @@ export function parseImportRecord(label: string | undefined): ImportRecord | und
   if (label === undefined) return undefined
   try {
     const record = JSON.parse(label) as ImportRecord
-    const lists = [[record.name, record.copies], record.platforms, record.holders, record.missed]
+    const lists = [[record.name, record.copies], record.platforms]
     const hasTexts = lists.every((items) => items.every((item) => typeof item === 'string'))
     return hasTexts && Number.isSafeInteger(record.importedMs) ? record : undefined
   } catch {

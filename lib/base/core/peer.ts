@@ -70,12 +70,10 @@ export interface MemberRecord {
   readonly createdMs?: number
 }
 
-/** Capabilities that peers must know of. */
+/** Capabilities that peers must know of. The bits 1, 4, 64, 1024, 4096 and 8192 are reserved, because 0.15.0 always sets them. */
 export const memberFeatures = {
   /** The node opens paired datagrams. */
   pairedDatagrams: 2,
-  /** Every member has these six. Nodes of 0.14.0 withdraw their grants and stop keeping images beside a member that does not set them. */
-  common: 1 | 4 | 64 | 1024 | 4096 | 8192,
 } as const
 
 /**

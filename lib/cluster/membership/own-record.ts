@@ -56,7 +56,7 @@ export class OwnRecord {
       ...this.#facts,
       sequence: this.#sequence,
       // Paired datagrams need X25519, which FIPS mode lacks. Peers then sign their datagrams.
-      features: memberFeatures.common | (getFips() ? 0 : memberFeatures.pairedDatagrams),
+      features: getFips() ? 0 : memberFeatures.pairedDatagrams,
       registriesCount: this.#registries.length,
       registriesHash: hashRegistries(this.#registries),
     }

@@ -26,7 +26,7 @@ export interface HealthReport {
   /** The state of each prefetch. Absent without `prefetch.enabled`. */
   readonly prefetches?: readonly (typeof prefetchStates)[number][]
   readonly upstreams?: readonly UpstreamView[]
-  /** See `StatusView.seesFailures`. Nodes of 0.14.0 never set it. */
+  /** See `StatusView.seesFailures`. */
   readonly seesFailures?: boolean
   /** Set if the report was shortened for a datagram: the number of problem codes in the complete one. */
   readonly problemCodes?: number

@@ -19,7 +19,7 @@ const field = {
   mayNeedProxy: 9,
   limitStage: 10,
 } as const
-/** A limited registry is sent as `up` with a `limitStage`, so that nodes of 0.14.0 report no outage. */
+/** A limited registry is sent as `up` with a `limitStage`. */
 const wireStates = ['down', 'containerd-only', 'up', 'unknown'] as const
 /** Lists are truncated like the report's texts, with these lengths per entry. */
 const entryLength = { failure: 8, other: 32, pull: 64 }

@@ -2,16 +2,16 @@
 
 import { FieldWriter, readFields } from '../../base/core/wire.ts'
 
-/** These numbers are reserved in all flight messages. */
-const field = { readsBundles: 100, message: 101 } as const
+/** This number is reserved in all flight messages, and so is 100, which 0.15.0 sets. */
+const messageField = 101
 
 /** The most bytes that `bundle` adds for each message. */
 export const bundleOverheadBytes = 4
 
-/** Joins encoded messages. Nodes of 0.14.0 send bundles only to a peer that sets `readsBundles`. */
+/** Joins encoded messages. */
 export function bundle(first: Uint8Array, others: readonly Uint8Array[]): Uint8Array {
-  const writer = new FieldWriter().bool(field.readsBundles, true)
-  for (const body of others) writer.bytes(field.message, body)
+  const writer = new FieldWriter()
+  for (const body of others) writer.bytes(messageField, body)
   return Buffer.concat([first, writer.finish()])
 }
 
@@ -20,7 +20,7 @@ export function unbundle(body: Uint8Array): Uint8Array[] {
   const others: Uint8Array[] = []
   try {
     readFields(body.subarray(1), (entry) => {
-      if (entry.number === field.message) others.push(entry.bytes())
+      if (entry.number === messageField) others.push(entry.bytes())
     })
     return others
   } catch {

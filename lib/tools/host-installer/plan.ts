@@ -92,8 +92,6 @@ export function planFiles(
     store: place === undefined ? undefined : { socket: place.socket },
     certsDir: place?.certsDir,
     manageHosts: true,
-    // This is the default. Version 0.14.0 checks tags only with the key, and reads this file after a rollback.
-    resolveTags: 'current',
     keepUsed: keepsUsed ? { enabled: true } : undefined,
   }
   const registries = { mirrors: { '*': {} } }

@@ -132,7 +132,7 @@ describe('a paired datagram', () => {
     const reads = (state: string, features?: number) =>
       readsPairedDatagrams({ state, record: { features } } as Member)
     assert.equal(reads('alive', memberFeatures.pairedDatagrams), true)
-    assert.equal(reads('alive', memberFeatures.common), false)
+    assert.equal(reads('alive', 0), false)
     assert.equal(reads('alive'), false)
     assert.equal(reads('suspect', memberFeatures.pairedDatagrams), false)
     assert.equal(readsPairedDatagrams(undefined), false)

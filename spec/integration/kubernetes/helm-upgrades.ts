@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
-import { cp, readFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { describe, it, type TestContext } from 'node:test'
+import { before, describe, it, type TestContext } from 'node:test'
 import { parse } from 'yaml'
 import { version } from '../../../lib/base/system/version.ts'
 import { eventually } from '../../support/eventually.ts'
@@ -9,16 +9,21 @@ import { chart } from '../../support/kube/chart.ts'
 import type { KubeCluster } from '../../support/kube/cluster.ts'
 import { runOrFail } from '../../support/processes.ts'
 import { projectDir } from '../../support/project.ts'
-import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { extractCommit, skipWithoutCommit } from '../../support/released.ts'
 import { releaseIn } from './helm-keys.ts'
 
 const waiting = { timeoutMs: 90_000, intervalMs: 1000 }
-const releasedChart = async () => join(await releasedBin(), '../../deploy/helm/starling')
+/** Version 0.14.0, the last one with the unsafe defaults and the removed settings. Its release must be paused for an upgrade. */
+const oldRelease = 'b616958a'
+const paused = '--set=paused=true'
 
 /** Tests of upgrades with Helm alone. They need a running release in the namespace `starling`, whose ports keep their pods pending. */
 export function helmUpgradeTests(getCluster: () => KubeCluster): void {
   for (const program of ['helm3', 'helm'] as const)
-    describe(`and its upgrades with ${program}`, { skip: skipWithoutReleased() }, () => {
+    describe(`and its upgrades with ${program}`, { skip: skipWithoutCommit(oldRelease) }, () => {
+      const oldDir = () => join(getCluster().dir, `${program}-${oldRelease}`)
+      before(() => extractCommit(oldRelease, oldDir(), 'deploy'))
+
       function open(test: TestContext, name: string) {
         const namespace = `${program}-${name}`
         const release = releaseIn(getCluster(), program, namespace)
@@ -30,6 +35,9 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
           ...release,
           namespace,
           file,
+          /** Only the old chart matters, so its pods get the current image. */
+          installOld: (...args: readonly string[]) =>
+            release.install(join(oldDir(), 'deploy/helm/starling'), `--set=image.tag=${version}`, ...args),
           upgrade: (...args: readonly string[]) => release.helm('upgrade', 'starling', chart, ...args),
           async rules() {
             const config = await file('config.yaml')
@@ -39,9 +47,9 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
       }
 
       it('adopts the new defaults, unless the operator has or may have chosen a value', async (test) => {
-        const { helm, install, upgrade, rules } = open(test, 'defaults')
+        const { helm, installOld, upgrade, rules } = open(test, 'defaults')
         const safe = ['credentials', 'current', 'namespaces', true]
-        await install(await releasedChart())
+        await installOld(paused)
         for (const flags of [[], ['--reset-then-reuse-values']]) {
           assert.doesNotMatch(await upgrade(...flags), /WARNING: --reuse-values/)
           assert.deepEqual(await rules(), safe)
@@ -52,11 +60,7 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         await upgrade('--reset-then-reuse-values')
         assert.deepEqual(await rules(), safe)
 
-        await install(
-          await releasedChart(),
-          '--set-json=private=[]',
-          '--set=resolveTags=true,keepUsed.enabled=false',
-        )
+        await installOld(paused, '--set-json=private=[]', '--set=resolveTags=true,keepUsed.enabled=false')
         await upgrade('--reuse-values')
         assert.deepEqual(await rules(), [[], true, false, false])
         await upgrade('--reset-then-reuse-values')
@@ -64,9 +68,9 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
       })
 
       it('refuses removed settings, and deletes them with the options that it prints', async (test) => {
-        const { helm, install, upgrade, rules, file } = open(test, 'removed')
-        await install(
-          await releasedChart(),
+        const { helm, installOld, upgrade, rules, file } = open(test, 'removed')
+        await installOld(
+          paused,
           '--set=private=auto,resolveTags.a\\.test=fresh,config.transfer.mode=proxy,config.transfer.metered=true',
         )
         const message = await upgrade('--reuse-values').then(() => assert.fail('upgraded'), String)
@@ -76,7 +80,7 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         assert.deepEqual((await rules()).slice(0, 2), ['credentials', { '*': 'current' }])
         assert.deepEqual((await file('config.yaml')).transfer, { metered: true })
 
-        await install(await releasedChart(), '--set-json=mirrors={"*": null, "a.test": {}}')
+        await installOld(paused, '--set-json=mirrors={"*": null, "a.test": {}}')
         await assert.rejects(upgrade('--reset-then-reuse-values'), /"\*" without a value/)
         const edited = join(getCluster().dir, `${program}-values.yaml`)
         const values = await helm('get', 'values', 'starling', '--output=yaml')
@@ -85,16 +89,12 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         assert.deepEqual((await file('registries.yaml')).mirrors, { 'a.test': {} })
       })
 
-      it('refuses a release before 0.14.0 until it is paused, and its keys are protected', async (test) => {
+      it('refuses a release before 0.15.0 until it is paused, and its keys are protected', async (test) => {
         const { dir, control } = getCluster()
-        const { kubectl, install, upgrade, keys, namespace } = open(test, 'paused')
-        const old = join(dir, namespace)
-        await cp(await releasedChart(), old, { recursive: true })
-        const file = join(old, 'Chart.yaml')
-        await writeFile(file, (await readFile(file, 'utf8')).replaceAll('0.14.0', '0.13.0'))
-        await install(old, `--set=image.tag=${version}`)
+        const { kubectl, installOld, upgrade, keys, namespace } = open(test, 'paused')
+        await installOld()
         const first = await eventually(keys, waiting)
-        await assert.rejects(upgrade(), /0\.13\.0 is running.*kubectl-starling pause/)
+        await assert.rejects(upgrade(), /0\.14\.0 is running.*kubectl-starling pause/)
 
         const env = { PATH: process.env.PATH, HOME: dir, KUBECONFIG: control.kubeconfig }
         const plugin = join(projectDir, 'bin/kubectl-starling')

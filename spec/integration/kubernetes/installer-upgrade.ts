@@ -17,11 +17,11 @@ import {
 import type { KubeMachine } from '../../support/kube/machine.ts'
 import type { KubePrograms } from '../../support/kube/programs.ts'
 import { failingOutput, openWorkstation, type Shell } from '../../support/kube/workstation.ts'
-import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
+import { lastVersion, releasedBin, skipWithoutReleased } from '../../support/released.ts'
 import { seedRiskyImages } from './safe-defaults.ts'
 import { unusualNodeTests } from './unusual-nodes.ts'
 
-const releasedImage = 'localhost/starling:0.14.0'
+const releasedRepository = 'localhost/released'
 
 /** Tests of the installer on plain containerd, for running nodes without a release. The registry must have `pulled`. */
 export function installerUpgradeTests(
@@ -45,13 +45,13 @@ export function installerUpgradeTests(
       )
     })
 
-    it("upgrades a plain Helm release of 0.14.0 without a failed pull, keeps its values, adopts the safe defaults, and trusts the nodes' company CA", async () => {
+    it("upgrades a plain Helm release of the last version without a failed pull, keeps its values and the safe defaults, and trusts the nodes' company CA", async () => {
       const cluster = getCluster()
       const [first, second] = cluster.machines as [KubeMachine, KubeMachine]
       const bin = await releasedBin()
-      await importImage(cluster.machines, releasedImage, await starlingImage(bin))
+      await importImage(cluster.machines, `${releasedRepository}:${lastVersion}`, await starlingImage(bin))
       await shell(`helm install starling ${join(bin, '../../deploy/helm/starling')} -n starling --create-namespace \\
-        --set image.repository=localhost/starling,config.log.level=warn`)
+        --set image.repository=${releasedRepository},config.log.level=warn`)
       await cluster.registry.store('mirror/node', parseReference(nodeReference).tag ?? '', await nodeImage())
       await allShare(cluster)
       for (const node of cluster.machines)
@@ -59,12 +59,7 @@ export function installerUpgradeTests(
 
       const assertSafe = await seedRiskyImages(cluster, 5448)
 
-      await whilePulling(second, pulled, async () => {
-        assert.match(
-          await shell(install),
-          /^new defaults:.*private: not set → "credentials".*resolveTags: not set → "current"/ms,
-        )
-      })
+      await whilePulling(second, pulled, async () => void (await shell(install)))
       assert.deepEqual((await values()).config, { log: { level: 'warn' } })
       await assertSafe()
       const image = `${registryName}/team/open:1`

@@ -4,7 +4,8 @@ import { describe } from 'node:test'
 import { eventually } from '../../support/eventually.ts'
 import { sleepingImage } from '../../support/kube/images.ts'
 import { writeOciArchive } from '../../support/oci-files.ts'
-import { certsDir, lastVersion, mirrorEntry, nextVersion, skip, useLab, waiting } from './release-lab.ts'
+import { lastVersion } from '../../support/released.ts'
+import { certsDir, mirrorEntry, nextVersion, skip, useLab, waiting } from './release-lab.ts'
 
 /** Pauses the pods without the plugin and the chart. */
 const offPatch = (value: '"true"' | 'null') =>

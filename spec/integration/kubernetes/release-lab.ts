@@ -18,7 +18,6 @@ import { readPackageFile } from '../../support/project.ts'
 import { releasedBin, skipWithoutReleased } from '../../support/released.ts'
 
 export const waiting = { timeoutMs: 180_000, intervalMs: 1000 }
-export const lastVersion = '0.15.0'
 export const nextVersion = '99.0.0'
 export const kept = `${registryName}/team/kept:1`
 const steady = `${registryName}/team/steady:1`

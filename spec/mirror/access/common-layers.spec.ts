@@ -114,10 +114,7 @@ describe("another private repository's blob", () => {
       return 'value' in parsed && parsed.value.isListedLayer === true
     }
     const hop = { [hopHeader]: '1' }
-    assert.deepEqual(
-      [isMarked(path, hop), isMarked(`${path}&hop=1`), isMarked(foreign, hop)],
-      [true, false, false],
-    )
+    assert.deepEqual([isMarked(path, hop), isMarked(path), isMarked(foreign, hop)], [true, false, false])
   })
 })
 

@@ -4,8 +4,7 @@ import { unfinishedParameter } from '../../../lib/base/core/candidate.ts'
 import { secondEntryHeader, secondEntryPath } from '../../../lib/base/core/mirror-header.ts'
 import { hopHeader, parseRequest } from '../../../lib/mirror/registry/http/request.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
-import { makeTestCluster } from '../../support/test-trust.ts'
-import { blobPath, candidateOf, fetchFrom, startPlane } from './harness.ts'
+import { blobPath } from './harness.ts'
 
 const asPeer = { [hopHeader]: '1' }
 
@@ -40,18 +39,4 @@ it('only a peer with a certificate can request an unfinished download', () => {
     requests.map((request) => request.isUnfinished),
     [true, undefined, undefined, undefined],
   )
-})
-
-it("serves a containerd that a node of 0.14.0 has redirected here, but only from this node's own content", async () => {
-  const host = '127.0.0.1'
-  const credentials =
-    (await makeTestCluster({ nodes: [{ name: 'node', addresses: [host] }] })).get('node') ?? assert.fail()
-  await using holder = await startPlane(credentials, { host })
-  await using other = await startPlane(credentials, { host })
-  const path = `${blobPath(holder.control.local.put(Buffer.from('layer')))}&hop=1`
-  other.control.candidates = [candidateOf(credentials, holder.endpoint)]
-  const headers = { 'user-agent': 'containerd/v2.1.0' }
-  const statusAt = async ({ endpoint }: typeof holder) =>
-    (await fetchFrom(endpoint, credentials, path, { headers })).status
-  assert.deepEqual([await statusAt(holder), await statusAt(other)], [200, 404])
 })

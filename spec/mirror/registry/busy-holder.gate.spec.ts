@@ -44,7 +44,6 @@ test('a holder without free upload slots refuses peers, but still serves its own
   assert.equal(refused.status, 429)
   assert.equal(refused.headers['retry-after'], '1')
   assert.equal((await fetchFrom(full.endpoint, node('asking'), path)).status, 200)
-  assert.equal((await fetchFrom(full.endpoint, node('asking'), `${path}&hop=1`)).status, 503)
 })
 
 test('waits for a newly started holder that is still listing its store', async () => {
@@ -68,7 +67,7 @@ test('waits for a newly started holder that is still listing its store', async (
   const answer = await fetchFrom(asking.endpoint, node('asking'), path)
   assert.ok(answer.body.equals(body))
   asked = 0
-  assert.equal((await fetchFrom(started.endpoint, node('asking'), `${path}&hop=1`)).status, 503)
+  assert.equal((await fetchFrom(started.endpoint, node('asking'), path)).status, 503)
 })
 
 test('frees an upload slot when the response ends', async () => {

@@ -203,11 +203,11 @@ describe('a confirmation', () => {
 
 describe('starling install', () => {
   it('refuses to upgrade a running node that cannot share a cluster with this version', async (t) => {
-    t.mock.property(hostFacts, 'version', '0.13.0')
+    t.mock.property(hostFacts, 'version', '0.14.0')
     for (const options of [[], ['--dry-run']]) {
       const outcome = await host.installServer(t, ...options)
       assertUnchanged(outcome, 2)
-      assert.match(outcome.output, /0\.13\.0.*stop starling" on all nodes/)
+      assert.match(outcome.output, /0\.14\.0.*stop starling" on all nodes/)
     }
   })
 
@@ -216,11 +216,6 @@ describe('starling install', () => {
     const outcome = await host.installFirst(t)
     assertUnchanged(outcome, 2)
     assert.match(outcome.output, /1\.32\.3/)
-  })
-
-  it('warns if an upgrade begins to protect private images, which its peers may not do yet', async (t) => {
-    assert.match((await host.installServer(t, '--dry-run')).output, /private: credentials/)
-    assert.doesNotMatch((await host.installWithoutPrivate(t, '--dry-run')).output, /private: credentials/)
   })
 
   it("reports a removed key in the operator's configuration before any change", async (t) => {

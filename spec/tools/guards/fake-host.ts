@@ -190,7 +190,6 @@ export const host = {
     `--token-file=${at('token')}`,
   ),
   installFirst: onHost(() => reset({ ops: { socket: at('absent.sock') } }), 'install', 'server'),
-  installWithoutPrivate: onHost(() => reset({ private: [] }), 'install', 'server'),
   installWithRemovedKey: onHost(() => reset({ transfer: { mode: 'auto' } }), 'install', 'server'),
   uninstall: onHost(configured, 'uninstall'),
   uninstallWithRemovedKey: onHost(withRemovedSettings, 'uninstall', '--yes'),

@@ -45,7 +45,7 @@ metadata:
   namespace: {{ include "starling.namespace" . }}
   labels: {{- include "starling.labels" . | nindent 4 }}
   annotations:
-    {{- /* In a rollback, the chart of 0.14.0 takes a DaemonSet without this annotation for one whose release contains the keys. */}}
+    {{- /* An upgrade takes a DaemonSet without this annotation for one whose release contains the keys. */}}
     starling/keys-outside-release: "true"
     # "kubectl starling uninstall" releases the pins of the pod's images through this socket.
     starling/pin-socket: {{ quote $containerd.socket }}

@@ -28,7 +28,7 @@ import {
   type OciFailure,
   reasonHeader,
 } from '../http/oci-error.ts'
-import { hopHeader, type RegistryRequest } from '../http/request.ts'
+import type { RegistryRequest } from '../http/request.ts'
 import type { Reserve, ResponseMemory } from '../response-memory.ts'
 import type { TransferAttempt } from '../transfer/transfer-attempt.ts'
 import type { Needs } from './services.ts'
@@ -126,9 +126,8 @@ export class Exchange {
     // Containerd also resolves a digest as a blob, but only after a 404 for the manifest.
     if (answer.failure !== undefined && (!head || target.kind === 'tag' || subject === 'blob'))
       return void this.fail({ ...failure, ...failedPull(answer.failure) })
-    // A peer can retry. A containerd that a node of 0.14.0 has redirected here must not be made to wait.
-    const isPeer = answer.miss === 'still-listing' && this.headers[hopHeader] === '1'
-    this.fail(isPeer ? { ...failure, ...askAgain } : failure, answer.nextHost)
+    const canRetry = answer.miss === 'still-listing' && this.rights.role === 'peer'
+    this.fail(canRetry ? { ...failure, ...askAgain } : failure, answer.nextHost)
     return undefined
   }
 

@@ -10,13 +10,7 @@ import { forNewNode } from '../http/boot-failure.ts'
 import { bootHeaders, parseBootRequest } from '../http/boot-request.ts'
 import { ClientResponse } from '../http/client-response.ts'
 import { askAgain, type OciFailure } from '../http/oci-error.ts'
-import {
-  hopHeader,
-  parseRequest,
-  type RegistryRequest,
-  requestedContent,
-  requestIdOf,
-} from '../http/request.ts'
+import { parseRequest, type RegistryRequest, requestedContent, requestIdOf } from '../http/request.ts'
 import { snapshotterRequestOf } from '../http/snapshotter.ts'
 import { formatUploadLoad, uploadLoadHeader } from '../transfer/plan/upload-load.ts'
 import { abortReason, Exchange, sendFailure, unavailable } from './exchange.ts'
@@ -172,13 +166,12 @@ export class RegistryHandler {
 
   /** Reserves an upload slot for a peer's blob request. Returns false after responding that none is free. */
   #takeUploadSlot(exchange: Exchange, client: ClientAuthentication): boolean {
-    const { out, headers, request, rights } = exchange
+    const { out, request, rights } = exchange
     if (rights.role !== 'peer' || request.head || request.route.kind !== 'blob') return true
     const name = client.ok ? (client.bearer.name ?? '') : ''
     const slot = this.#services.uploads.take(name)
     if (slot === undefined) {
-      // Containerd retries a 429 five times without waiting, so it gets a 503 instead.
-      exchange.fail(headers[hopHeader] === '1' ? tooBusy : tooBusyForContainerd)
+      exchange.fail(tooBusy)
       return false
     }
     out.slot = slot
@@ -251,15 +244,13 @@ const tooBusy: OciFailure = {
   message: 'this node has reached its limit of concurrent uploads',
 }
 
-/** A redirected containerd tries its next host after this response. */
+/** A client that logs in tries its next host after this response. */
 const noLogin: OciFailure = {
   status: 404,
   code: 'UNSUPPORTED',
   reason: 'metadata',
   message: 'a mirror cannot verify credentials; log in at the registry',
 }
-
-const tooBusyForContainerd: OciFailure = unavailable({ code: 'busy', text: tooBusy.message })
 
 /** On the members' listener, a request's headers may then replace the role. */
 function kindOfConnection(client: ClientAuthentication): ClientKind {

@@ -1,6 +1,5 @@
 import { type ByteRange, parseRangeHeader } from '../../../base/core/byte-range.ts'
 import { askAgain } from '../http/oci-error.ts'
-import { hopHeader } from '../http/request.ts'
 import type { LocalBlob } from '../local/local-store.ts'
 import { beginBody, unsatisfiable } from './blob-answer.ts'
 import { unavailable } from './exchange.ts'
@@ -19,7 +18,7 @@ export async function sendOpenBlob(
 ): Promise<(LocalSent & { readonly range: ByteRange }) | undefined> {
   const asked = parseRangeHeader(rangeHeader, blob.sizeBytes)
   const range: ByteRange = typeof asked === 'string' ? { start: 0, end: blob.sizeBytes - 1 } : asked
-  const canRetry = exchange.headers[hopHeader] === '1'
+  const canRetry = exchange.rights.role === 'peer'
   const checks = { integrity, canRetry, expectedSizeBytes: services.cache.likelySize(digest) }
   if (asked === 'unsatisfiable') {
     // The range may lie in the missing part of a truncated file.

@@ -118,7 +118,7 @@ export function parseRequest(
       },
     }
   }
-  const role = roleOf(headers, query)
+  const role = roleOf(headers)
   if (role === 'starling' && registryHeader in headers) query.set('ns', String(headers[registryHeader]))
   const registry = parseRegistry(query)
   if ('failure' in registry) return registry
@@ -135,15 +135,15 @@ export function parseRequest(
       registry: registry.value,
       from,
       ...(entry && role !== 'peer' && !isAnonymous && { entry }),
-      ...(headers[hopHeader] === '1' && query.has(listedLayerParameter) && { isListedLayer: true }),
+      ...(role === 'peer' && query.has(listedLayerParameter) && { isListedLayer: true }),
       ...(from === 'peer' && query.has(unfinishedParameter) && { isUnfinished: true }),
       ...(platform === undefined || platform === 'all' ? {} : { platform }),
     },
   }
 }
 
-function roleOf(headers: IncomingHttpHeaders, query: URLSearchParams): ClientRole {
-  if (headers[hopHeader] === '1' || query.get('hop') === '1') return 'peer'
+function roleOf(headers: IncomingHttpHeaders): ClientRole {
+  if (headers[hopHeader] === '1') return 'peer'
   return headers[fromStarlingHeader] === '1' ? 'starling' : 'containerd'
 }
 

@@ -154,7 +154,7 @@ export function encodeLocalMap({ map, sums, blocks, stamp }: Omit<LocalMap, 'dig
   const bytes = Buffer.alloc(blocks.length * 4)
   for (const [index, sum] of blocks.entries()) bytes.writeUInt32LE(sum, index * 4)
   const body = new FieldWriter()
-    // After a rollback, version 0.14.0 accepts a map without pieces only in field 5.
+    // A map in field 1 must have pieces.
     .bytes(map && verifiesRanges(map) ? 1 : 5, map && encodeChunkMap(map))
     .string(2, stamp)
     .bytes(sums === 'gmac' ? 4 : 3, bytes)

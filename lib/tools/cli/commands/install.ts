@@ -118,7 +118,7 @@ async function run(context: CliContext, role: InstallRole, options: Options): Pr
     .catch(() => undefined)
   // A running node may have removed the fallback already, and the upgrade restores it.
   if (running === undefined) await checkFallback(next)
-  else checkUpgrade(context, running, next)
+  else checkUpgrade(running)
   const hadProxy = existsSync(proxyFile)
   const environment = next.store.type === 'containerd' && (await readContainerdEnvironment(next.store.socket))
   const proxy = environment ? planProxy(environment, hadProxy) : undefined

@@ -1,6 +1,5 @@
 // The plan of a rollback.
 
-import { isOlder } from '../../../base/core/versions.ts'
 import type { HelmRecord } from '../../cluster-installer/helm-records.ts'
 import { keepsUsedImages } from '../../cluster-installer/plan/keep-values.ts'
 import { resumedValues } from '../../cluster-installer/plan/paused.ts'
@@ -12,13 +11,12 @@ import { podEffectText, settingLines, when } from './text.ts'
 const computed = ({ chart, values }: HelmRecord) => mergeValues(chart.values, values)
 const keepsUsed = (record: HelmRecord) => keepsUsedImages(computed(record))
 
-/** The chart of 0.14.0 neither protects images nor checks tags if those values are unset. */
+/** The chart's choices for an empty value. */
+const defaults = { private: 'credentials', resolveTags: 'current' }
+
 function settingOf(record: HelmRecord, key: 'private' | 'resolveTags'): string {
   const values = computed(record)
   const setting = values.config?.[key] ?? values[key] ?? ''
-  const defaults = isOlder('0.14.0', record.version)
-    ? { private: 'credentials', resolveTags: 'current' }
-    : { private: '', resolveTags: 'true' }
   return setting === '' ? defaults[key] : String(setting)
 }
 

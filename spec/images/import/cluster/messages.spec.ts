@@ -24,3 +24,8 @@ it('arbitrary data is neither a message nor an import record', async () => {
   })
   await fc.assert(property, { numRuns: 30 })
 })
+
+it('an import record needs no lists of nodes', () => {
+  const record = { name: 'a.io/app:1', copies: '2', importedMs: 1, platforms: [], sizeBytes: 1 }
+  assert.deepEqual(parseImportRecord(JSON.stringify(record)), record)
+})

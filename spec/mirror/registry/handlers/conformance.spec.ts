@@ -304,14 +304,10 @@ for (const row of [...pull, ...discovery]) {
 }
 
 test('serves only local content to peers', async () => {
-  for (const [path, headers] of [
-    [blobUrl(digestOf(layer)), { 'starling-hop': '1' }],
-    [`${blobUrl(digestOf(layer))}&hop=1`, {}],
-  ] as const) {
-    const answer = await fetchFrom(asking.endpoint, node('holder'), path, { headers })
-    assert.equal(answer.status, 404)
-    assert.equal(answer.headers['starling-reason-code'], 'not-local')
-  }
+  const headers = { 'starling-hop': '1' }
+  const answer = await fetchFrom(asking.endpoint, node('holder'), blobUrl(digestOf(layer)), { headers })
+  assert.equal(answer.status, 404)
+  assert.equal(answer.headers['starling-reason-code'], 'not-local')
 })
 
 test('does not serve a cached manifest if its holder must check the repository', async () => {

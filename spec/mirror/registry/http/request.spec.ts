@@ -101,15 +101,14 @@ test('normalizes the registry in ns, and leaves it undefined without ns', () => 
   assert.equal(registryOf('/v2/'), undefined)
 })
 
-test('recognizes a peer request by its header or query parameter', () => {
+test('recognizes a peer request by its header', () => {
   const fromPeer = (url: string, headers = {}) => {
     const parsed = parseRequest('GET', url, headers)
     return 'value' in parsed && parsed.value.from === 'peer'
   }
   assert.equal(fromPeer('/v2/'), false)
   assert.equal(fromPeer('/v2/', { 'starling-hop': '1' }), true)
-  assert.equal(fromPeer('/v2/?hop=1'), true)
-  assert.equal(fromPeer('/v2/?hop=0'), false)
+  assert.equal(fromPeer('/v2/', { 'starling-hop': '0' }), false)
 })
 
 test('any request target is either parsed or refused with a client error', async () => {
