@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
-import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { sleepingImage } from '../support/kube/images.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
@@ -34,9 +33,6 @@ describe('private images beside a containerd without Starling', { skip: skipPref
   const pulls = async (node: LabNode, name: string, secret: PullSecret = secrets.valid) =>
     isPulled(await world.pull(node, name, secret))
 
-  /** Starling takes an immediate attempt for the pod's next secret, and then reuses the registry's demand for a login. */
-  const backOff = () => elapse(3_000, "the kubelet's back-off")
-
   describe('a standalone host', () => {
     it('gets one in an outage and under a rate limit, but not while the registry refuses it', async () => {
       const { host, control, first } = world
@@ -49,7 +45,6 @@ describe('private images beside a containerd without Starling', { skip: skipPref
       for (const name of [image.name, byDigest])
         for (const node of [host, control]) assert.equal(await pulls(node, name, secrets.expired), false)
 
-      await backOff()
       image.set({ failsAt: 'challenge' })
       assert.equal((await world.explain(host, image.name)).outcome, 'cluster')
       for (const name of [image.name, byDigest]) {
@@ -138,7 +133,6 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         [await refused.start(), await pulls(control, image.name, secrets.expired)],
         [false, false],
       )
-      await backOff()
       image.set({ failsAt: 'challenge' })
       assert.deepEqual([await refused.start(), await pulls(control, image.name)], [true, false])
       assert.ok(await world.starts(first, image.name, shop))
@@ -177,7 +171,6 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         image.set(rules)
         assert.equal(await pod.start(), false)
         const status = pod.status()
-        await backOff()
         image.set({ failsAt: 'challenge' })
         assert.ok(await pod.start(), `${status}, and then ${pod.status()}`)
       })
