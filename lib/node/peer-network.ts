@@ -35,14 +35,7 @@ function lifecycleOf({ carriers, log }: PeerNetworkOptions, parts: Parts): Servi
     async start() {
       await services.start(parts.attestations, parts.quarantine, parts.revocations, parts.host, parts.udp)
       await services.start(parts.membership, parts.catalog, parts.integrity)
-      await services.start(
-        parts.imageAccess,
-        tags.notes,
-        tags.hints,
-        tags.withdrawn,
-        tags.declarations,
-        sources.rates,
-      )
+      await services.start(parts.imageAccess, tags.notes, tags.hints, tags.declarations, sources.rates)
       await services.start(sources.readAhead.spools, parts.portRecheck, {
         start: () => store.start(withoutCarriers(carriers, parts.onStoreChange)),
         stop: () => store.stop(),

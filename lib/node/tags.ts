@@ -11,6 +11,7 @@ import type { TagCheck } from '../base/core/tag-check.ts'
 import { shareReads } from '../base/system/shared-reads.ts'
 import { isInUse } from '../images/keep/keep-facts.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
+import { withdrawalProblems } from '../mirror/access/withdrawal-problems.ts'
 import { FailedPulls } from '../mirror/activity/failed-pulls.ts'
 import { buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
@@ -25,7 +26,6 @@ import { ServedPulls } from '../mirror/tags/served-pulls.ts'
 import { TagNotes } from '../mirror/tags/tag-notes.ts'
 import { TagPulls } from '../mirror/tags/tag-pulls.ts'
 import { TagResolver } from '../mirror/tags/tag-resolver.ts'
-import { WithdrawnTags } from '../mirror/tags/withdrawn-tags.ts'
 import type { NodeTags, PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
 import { createOutages, type OutageOptions } from './outages.ts'
 
@@ -111,16 +111,11 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     listPods: options.listPods,
     isOwn: (name, digest) => notes.isOwn(name, digest),
   })
-  const withdrawn = new WithdrawnTags({
-    held: (name) => builds.held(name),
-    check,
-    clock,
-    withdrawn: () =>
-      // Registries delete old builds routinely. Without kept copies, the cluster does not know which builds are in use.
-      withdrawals
-        .list()
-        .filter(({ image, state }) => state !== 'deleted' || !rules().keepUsed || isInUse(catalog, image)),
-  })
+  // Registries delete old builds routinely. Without kept copies, the cluster does not know which builds are in use.
+  const withdrawn = () =>
+    withdrawals
+      .list()
+      .filter(({ image, state }) => state !== 'deleted' || !rules().keepUsed || isInUse(catalog, image))
   const stateless = merge(facts, {
     builds,
     notes,
@@ -141,10 +136,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   }
   const resolver = new TagResolver(
     complete(stateless, {
-      onDecision(name, decision, publicBy) {
-        if (publicBy !== 'import') withdrawn.decided(name, decision, publicBy === 'served')
-        replaced.decided(name, decision)
-      },
+      onDecision: (name, decision) => replaced.decided(name, decision),
       acceptsOldBuild: async (name) => outages.declarations.has(name.registry) || replaced.isAccepted(name),
       pulls,
       check,
@@ -214,14 +206,18 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     },
     served,
     hints,
-    withdrawn,
     storeChanged(change) {
       notes.storeChanged(change)
       failures.storeChanged(change)
       served.storeChanged(change)
       observeStore(change)
     },
-    problems: () => [failures, replaced, withdrawn, outages.declarations].flatMap((part) => part.problems()),
+    problems: () => [
+      ...failures.problems(),
+      ...replaced.problems(),
+      ...withdrawalProblems(withdrawn()),
+      ...outages.declarations.problems(),
+    ],
     usedRegistries,
   })
 }

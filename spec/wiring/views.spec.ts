@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import type { HistoryView } from '../../lib/base/core/activity-view.ts'
 import { OwnRecord } from '../../lib/cluster/membership/own-record.ts'
-import { WithdrawnTags } from '../../lib/mirror/tags/withdrawn-tags.ts'
 import { opsJson } from '../support/cluster/ops-client.ts'
 import { eventually } from '../support/eventually.ts'
 import { unpackBundle } from '../tools/cli/unpack-bundle.ts'
@@ -78,11 +77,6 @@ it('only the first pull has missed the cluster, and the metrics have both', asyn
     [a, 'spegel_advertised_images'],
   ] as const
   for (const [node, name] of series) assert.ok((await node.metric(name)) > 0, name)
-})
-
-it('the tags that a node reports as withdrawn are checked again without a pull', async (t) => {
-  const steps = t.mock.method(WithdrawnTags.prototype, 'step').mock
-  await becomes(() => steps.callCount() > 0, true)
 })
 
 it('top, events and the completion show the nodes and the pull', async () => {

@@ -32,6 +32,9 @@ const recheckMs = 2_000
 const maxRechecks = 64
 const maxTracked = 8_192
 
+/** A pull causes a check by `digest` or by `name`. A `scheduled` one is by name too, and the other holders learn its time. */
+type CheckKind = 'digest' | 'name' | 'scheduled'
+
 export interface WithdrawalChecksOptions {
   readonly withdrawals: Withdrawals
   readonly endpoints: Pick<Endpoints, 'probeImage'>
@@ -80,6 +83,8 @@ export class WithdrawalChecks {
       void this.#recheckBuilds({ ...name, builds: [check.digest] }, (state) => state !== 'served')
     else if (check.state === 'refused' && (check.isBlocked || check.refusedBy === 'registry'))
       await this.#recheckBuilds(name, (state) => !closesImage(state))
+    else if (check.state === 'missing' && check.refusedBy === 'registry')
+      await this.#recheckBuilds(name, (state) => state === 'served', 'name')
   }
 
   /** Runs the next daily check that is due. Steps may overlap. Never rejects. */
@@ -106,7 +111,7 @@ export class WithdrawalChecks {
     // The pause also keeps further steps from a registry that is slow.
     this.#pausedUntilMs.set(image.registry, nowMs + registryPauseMs)
     this.#waitingSince.set(manifestKey(image), { ms: nowMs, turns: 1 })
-    if (await this.#check(image, true)) this.#pausedUntilMs.delete(image.registry)
+    if (await this.#check(image, 'scheduled')) this.#pausedUntilMs.delete(image.registry)
   }
 
   #isDue(image: HeldImage): boolean {
@@ -132,12 +137,17 @@ export class WithdrawalChecks {
     return waitedMs >= (since.turns + rankOf(image)) * Math.min(turnMs, recheckPauseMs(ageMs))
   }
 
-  async #recheckBuilds(name: ManifestName, isAffected: (state: ResponseState) => boolean): Promise<void> {
+  async #recheckBuilds(
+    name: ManifestName,
+    isAffected: (state: ResponseState) => boolean,
+    kind: CheckKind = 'digest',
+  ): Promise<void> {
     const { registry, repository, reference } = name
     const images = heldDigests(this.#options.catalog, name)
       .map((digest) => ({ registry, repository, reference, digest }))
       .filter((image) => this.#isWatched(image, isAffected))
-    if (images.length > 0) await upTo(recheckMs, Promise.all(images.map((image) => this.#recheck(image))))
+    if (images.length > 0)
+      await upTo(recheckMs, Promise.all(images.map((image) => this.#recheck(image, kind))))
   }
 
   /** An image that was never public has no state. */
@@ -147,27 +157,28 @@ export class WithdrawalChecks {
   }
 
   /** Concurrent pulls share one request. */
-  async #recheck(image: HeldImage): Promise<boolean> {
+  async #recheck(image: HeldImage, kind: CheckKind = 'digest'): Promise<boolean> {
     const key = manifestKey(image)
     if (!this.#running.has(key) && this.#running.size < maxRechecks)
       this.#running.set(
         key,
-        this.#check(image, false).finally(() => this.#running.delete(key)),
+        this.#check(image, kind).finally(() => this.#running.delete(key)),
       )
     return this.#running.get(key) ?? false
   }
 
   /** Requests an image and records the response. Returns false if the registry has given none that counts. */
-  async #check(image: HeldImage, isDaily: boolean): Promise<boolean> {
+  async #check(image: HeldImage, kind: CheckKind): Promise<boolean> {
     const { withdrawals, grants } = this.#options
     const before = withdrawals.latest(image)
-    const response = isDaily
-      ? await this.#requestByName(image)
-      : (await this.#request(byDigest(image, image.digest))).response
+    const response =
+      kind === 'digest'
+        ? (await this.#request(byDigest(image, image.digest))).response
+        : await this.#requestByName(image)
     if (response === undefined) return false
     // A response that has arrived during this request may be the newer one.
     if (response === 'served' && withdrawals.latest(image) !== before) return true
-    if (withdrawals.record(image, response, isDaily) && response === 'refused') {
+    if (withdrawals.record(image, response, kind === 'scheduled') && response === 'refused') {
       grants.withheld(image.registry)
       void this.#recheckRepository(image)
     }

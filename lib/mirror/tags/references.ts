@@ -133,7 +133,7 @@ export function createReferences(options: ReferencesOptions) {
         const detail = `${registry} is down or has closed a public image, and public.duringOutage admits this pull`
         granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
         const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
-        if (current !== undefined) resolver.record(current.name, entry, decision)
+        if (current !== undefined) resolver.record(current.name, decision)
         if (!granted) report()
         return granted ? undefined : { ...declined, obstacle }
       },
@@ -250,7 +250,7 @@ export function createReferences(options: ReferencesOptions) {
       return followsPullRules ? ifServable(chosen) : chosen
     }
     const decision = await current.decide()
-    resolver.record(name, entry, decision)
+    resolver.record(name, decision)
     if (decision.basis === 'unchanged') return { digest: decision.digest, head: decision.head }
     if (decision.basis === 'moved') {
       const { digest, head, detail } = decision

@@ -50,8 +50,7 @@ export interface TagResolverOptions {
   readonly isWithdrawn?: (name: TagName, digest: Digest, check: TagCheck) => boolean
   /** Whether another mirror may respond to containerd in place of the registry. */
   readonly hasOtherMirror: (registry: string) => boolean
-  /** Observes each decision, with the basis on which the cluster's build is public. */
-  readonly onDecision?: (name: TagName, decision: RecordedTag, publicBy: PublicBasis | undefined) => void
+  readonly onDecision?: (name: TagName, decision: RecordedTag) => void
   readonly clock: Clock
   readonly metrics: Metrics
 }
@@ -112,13 +111,10 @@ export class TagResolver {
   }
 
   /** Records the decision for a pull. Without one, the pull is left to the registry for another reason. */
-  record(name: TagName, entry: MirrorEntry | undefined, decision?: RecordedTag): void {
+  record(name: TagName, decision?: RecordedTag): void {
     const { notes, pulls, hasOtherMirror, isUnrestricted, clock, metrics } = this.#options
     if (decision !== undefined) metrics.count('starling_tag_decisions_total', { basis: decision.basis })
-    const first = entry === 'second' ? pulls.last(name) : undefined
-    const publicBy = this.#publicBy(name, decision?.build?.digest)
-    if (decision !== undefined)
-      this.#options.onDecision?.(name, { ...decision, check: decision.check ?? first?.check }, publicBy)
+    if (decision !== undefined) this.#options.onDecision?.(name, decision)
     const digest = decision !== undefined && 'digest' in decision ? decision.digest : undefined
     if (digest !== undefined) notes.served(name, digest, isUnrestricted(name))
     const upstream = digest === undefined && hasOtherMirror(name.registry) ? 'unknown' : 'registry'

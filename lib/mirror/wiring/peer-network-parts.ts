@@ -78,7 +78,6 @@ export interface NodeTags extends TagServices {
   readonly namespaces: NamespaceAccess
   readonly declarations: DeclaredOutages
   readonly hints: Service
-  readonly withdrawn: Service
   storeChanged(change: StoreChange): void
   problems(): Problem[]
   /** The registries that need the mirror's second entry in hosts.toml, the most important first. */

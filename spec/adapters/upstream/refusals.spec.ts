@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import { RegistryPages } from '../../../lib/mirror/tags/registry-pages.ts'
-import { WithdrawnTags } from '../../../lib/mirror/tags/withdrawn-tags.ts'
 import { elapse } from '../../support/elapse.ts'
 import { digest, forPull, hangs, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
 
@@ -48,23 +47,10 @@ for (const [title, hosts, isWithdrawn, more] of [
   ["a cache's 401 before a working registry", [status(401), serves], false],
   ['the 404 of a cache without a fallback', [status(404)], false, { namespace: name.registry }],
 ] as const)
-  it(`${title} ${isWithdrawn ? 'suggests' : 'does not suggest'} removing an image`, async (t) => {
-    const { check } = await setUp(t, hosts, more)
-    const withdrawn = new WithdrawnTags({
-      held: () => [digest],
-      withdrawn: () => [],
-      check: () => check({}),
-      clock: systemClock,
-    })
-    withdrawn.decided(
-      name,
-      { basis: 'unchecked', detail: '', build: { digest }, check: await check({}) },
-      true,
-    )
-    assert.deepEqual(
-      withdrawn.problems().map(({ code }) => code),
-      isWithdrawn ? ['IMAGE_WITHDRAWN'] : [],
-    )
+  it(`${title} ${isWithdrawn ? 'withdraws' : 'does not withdraw'} an image`, async (t) => {
+    const { client } = await setUp(t, hosts, more)
+    const { denial } = await client.probeImage({ ...name, reference: name.tag }, { held: [] })
+    assert.equal(denial !== undefined, isWithdrawn)
   })
 
 const harborBlock = sends(412, json, '{"errors":[{"code":"PROJECTPOLICYVIOLATION"}]}')

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { stepIntervalMs } from '../../../lib/mirror/access/held-images.ts'
+import { withdrawalProblems } from '../../../lib/mirror/access/withdrawal-problems.ts'
 import { eventually } from '../../support/eventually.ts'
 import { digestOf, layerOf, nameOf, type Reply, startWorld, storeImage } from './access-world.ts'
 
@@ -312,6 +313,16 @@ describe('a withdrawal', () => {
     await world.after(dayMs, 'registry 401')
     world.state.hostCount = 0
     assert.equal(await world.other.isOpen(), false)
+  })
+
+  it('of a deleted tag is reported after its first pull, although the manifest remains', async () => {
+    await using world = await startCluster()
+    world.later((name): Reply => (name === 'app:1' ? 'registry 404' : 200))
+    const missing = { state: 'missing', hasCredentials: false, refusedBy: 'registry' } as const
+    for (let pull = 0; pull < 2; pull++) await world.other.checks.tagChecked(nameOf('1'), missing)
+    const [report, ...others] = withdrawalProblems(world.other.withdrawals.list())
+    assert.match(report?.message ?? '', /serves a\.io\/app:1, which the registry no longer has/)
+    assert.deepEqual([others, world.reasons(), world.state.requests], [[], ['public'], ['app:1']])
   })
 
   it('of a deleted tag ends when a pull finds the tag served again', async () => {

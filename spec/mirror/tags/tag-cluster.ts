@@ -151,8 +151,8 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
       /** Begins a private pull. The cluster resolves it to `build`, or else leaves it to the registry. */
       request(build?: Digest) {
         state.wallMs += 5_000
-        tags.record(name, 'first')
-        if (build) tags.record(name, 'second', { basis: 'unchecked', detail: '', build: { digest: build } })
+        tags.record(name)
+        if (build) tags.record(name, { basis: 'unchecked', detail: '', build: { digest: build } })
       },
       fetch: (digest: Digest) => pulls.manifestRequested({ ...name, digest }),
       remove: () => apply({ type: 'image-deleted', ...stored }, undefined),
@@ -160,7 +160,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
       async pull(withCredentials?: Digest, entry?: MirrorEntry) {
         state.wallMs += 5_000
         const decision = await tags.begin(name, { entry }).decide()
-        tags.record(name, entry, decision)
+        tags.record(name, decision)
         const own = decision.build?.digest
         const digest = 'digest' in decision ? decision.digest : (own ?? withCredentials)
         if (digest !== undefined) put(digest, 'pulled')
