@@ -30,7 +30,7 @@ import * as steps from './current-tags-lab.ts'
 import { startPodApis } from './prefetch-lab.ts'
 import { type PasswordRegistry, pull, setPrivate, startTokenRegistry } from './private-lab.ts'
 
-const { failingPod, importWithStarling, namesIn, reports, startControl } = steps
+const { failingPod, importWithStarling, reports, startControl } = steps
 const layerBytes = 1_000_000
 const waiting = { timeoutMs: 60_000, intervalMs: 200 }
 
@@ -217,26 +217,16 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     assert.equal(await likeControl(lab.node(2), target), original.config.digest)
   })
 
-  it("in a private repository, only Starling's imports are public, even after the private build has gone", async () => {
+  it("in a private repository, any import is public, but only Starling's outranks the registry", async () => {
     const [importer, other, target] = [lab.node(0), lab.node(2), 'team/hotfix:1']
     const hotfix = await buildImage({ seed: 'private hotfix', layers: [{ sizeBytes: 1_000 }] })
     const byDigest = `team/hotfix@${hotfix.root.digest}`
     await gets(lab.node(1), target, await push(target, 'old'), pullSecret)
     await lab.import(0, `${registry}/${target}`, hotfix)
     await waitHolders(other.starling, `${registry}/${byDigest}`, ['node-1'])
-    const isClosed = async () => (await explain(2, byDigest)).outcome !== 'cluster'
-    await eventually(isClosed, waiting)
-    await lab.node(1).containerd.ctr('images', 'rm', ...(await namesIn(lab.node(1), 'team/hotfix')))
-    await lab.node(1).starling.stop()
-    await lab.node(1).starling.start()
-    await lab.cluster.waitWhole()
-    await eventually(isClosed, waiting)
+    await eventually(async () => (await explain(2, byDigest)).outcome === 'cluster', waiting)
 
     const next = await push(target, 'new')
-    assert.equal((await explain(2, target)).outcome, 'credentials-required')
-    for (const name of [target, byDigest]) assert.equal(await likeControl(other, name), 'failed')
-    await elapse(10_000, "the kubelet's back-off")
-    assert.equal(await likeControl(other, target), 'failed')
     assert.equal(await likeControl(other, target, pullSecret), next.config.digest)
 
     await importWithStarling(importer, target, hotfix)

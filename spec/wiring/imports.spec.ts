@@ -168,9 +168,15 @@ async function importAsCtr(name: string, image: TestImage): Promise<void> {
   await becomes(() => b.view.where(`${name}@${image.root.digest}`).holders.length > 0, true)
 }
 
-it("only Starling's import outranks the registry, and is public in a private repository", async (t) => {
+it("only Starling's import outranks the registry, but any import is public in a private repository", async (t) => {
   t.after(() => cluster.reload({}))
   await cluster.reload({ private: 'credentials', resolveTags: 'current' })
+  const [closed, patched] = [await registry.push('private/*:1'), await registry.push()]
+  const reasonOf = async (name: string) =>
+    (await a.view.listImages({ search: name })).items[0]?.withoutRegistry?.reason
+  await a.pull(closed, credentials)
+  await becomes(() => reasonOf(closed.name), 'private')
+
   const [open, hotfix] = [await registry.push(), await registry.push()]
   await importAsCtr(open.name, hotfix)
   await becomes(() => b.view.where(open.name).digest, hotfix.root.digest)
@@ -178,17 +184,11 @@ it("only Starling's import outranks the registry, and is public in a private rep
   await a.run('import', await archiveOf(open.name, hotfix))
   await becomes(() => b.containerd.pull(open.name), hotfix.config.digest)
 
-  const [closed, patched] = [await registry.push('private/*:1'), await registry.push()]
   const name = closed.name.replace(/:1$/, ':patched')
-  const isPublic = async () =>
-    (await b.view.listImages({ search: name })).items.some(({ withoutRegistry }) => withoutRegistry?.pullable)
   await importAsCtr(name, patched)
-  await becomes(isPublic, true)
-  await a.pull(closed, credentials)
-  await becomes(isPublic, false)
-  await assert.rejects(b.containerd.pull(name.replace(':patched', `@${patched.root.digest}`)))
-  await a.run('import', await archiveOf(name, patched))
-  await becomes(isPublic, true)
+  using _ = cluster.outage()
+  await becomes(() => b.containerd.pull(name), patched.config.digest)
+  await assert.rejects(b.containerd.pull(closed.name))
 })
 
 it("starling spread pulls one node's import, which keeps its precedence", async (t) => {

@@ -201,7 +201,7 @@ for (const [cause, failAt] of [
   })
 
 it('a node removes the files that only earlier releases write', async () => {
-  const names = ['refused-pulls', 'refused-pulls.new']
+  const names = ['private-repositories', 'refused-pulls', 'refused-pulls.new']
   for (const name of names) await writeFile(b.at('data', name), '{}')
   await b.restart({})
   await cluster.settle()

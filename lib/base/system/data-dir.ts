@@ -177,7 +177,7 @@ async function removeStaleLock(path: string, seen: string): Promise<void> {
 }
 
 /** The state files that only earlier releases write. Those releases also start without them. */
-export const obsoleteFiles = ['refused-pulls'] as const
+export const obsoleteFiles = ['private-repositories', 'refused-pulls'] as const
 
 /** Call it with the directory's lock. A file that cannot be removed does no harm, so this never rejects. */
 export async function removeObsoleteFiles(dataDir: string): Promise<void> {

@@ -36,7 +36,7 @@ interface Lease {
   readonly tags: readonly string[]
 }
 
-export type GrantFacts = Pick<ImageFacts, 'importProof' | 'wasServed' | 'isForeignInPrivate'>
+export type GrantFacts = Pick<ImageFacts, 'importProof' | 'wasServed'>
 
 export interface GrantsOptions {
   readonly catalog: Pick<
@@ -44,8 +44,6 @@ export interface GrantsOptions {
     'registries' | 'peerGrants' | 'setGrants' | 'setMarks' | 'markedPeers'
   >
   readonly evidence: Evidence
-  /** Whether the cluster knows the repository to be private. */
-  readonly isPrivateRepository?: (name: BlobName) => boolean
   readonly settings: () => AccessSettings
   readonly clock: Clock
 }
@@ -75,11 +73,7 @@ export class Grants {
 
   /** The grants of this node and of its live peers. */
   of(image: BlobName): GrantFacts {
-    const facts = factsOf([...this.#own(image), ...this.#ofPeers(image)])
-    const isInPrivate = facts.importProof !== undefined && this.#options.isPrivateRepository?.(image)
-    return isInPrivate && !this.#statements.isOwnImport(image)
-      ? { ...facts, isForeignInPrivate: true }
-      : facts
+    return factsOf([...this.#own(image), ...this.#ofPeers(image)])
   }
 
   own(image: BlobName): GrantFacts {

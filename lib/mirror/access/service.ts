@@ -28,7 +28,6 @@ import { type GrantFacts, Grants } from './grants.ts'
 import { HeldImages, stepIntervalMs } from './held-images.ts'
 import { askPeer, decodeQueries, encodeReport } from './messages.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
-import { PrivateRepositories, privateRepositoriesFile } from './private-repositories.ts'
 import { checkPull } from './pull-checks.ts'
 import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
 import type { Audience } from './shared-evidence.ts'
@@ -91,18 +90,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
   const options = { ...given, settings }
   let timer: NodeJS.Timeout | undefined
   const evidence = new Evidence(options.config.dataDir, options.log)
-  const repositories: PrivateRepositories = new PrivateRepositories({
-    catalog: options.catalog,
-    evidence,
-    holds: (image) => grants.holds(image),
-    isImport: (image) => grants.of(image).importProof !== undefined,
-    file: privateRepositoriesFile(options.config.dataDir, options.log),
-  })
-  const grants: Grants = new Grants({
-    ...options,
-    evidence,
-    isPrivateRepository: (name) => repositories.has(name),
-  })
+  const grants = new Grants({ ...options, evidence })
   const endpoints = new Endpoints({
     ...options,
     evidence,
@@ -141,10 +129,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
   }
   // Steps overlap, so that a slow registry delays no other.
   const classifier = new Poll(stepIntervalMs, async () => void classify())
-  const saver = new Poll(stepIntervalMs, async () => {
-    if (settings().mode !== 'list') await repositories.review()
-    await save()
-  })
+  const saver = new Poll(stepIntervalMs, save)
   const probed = new Set<string>()
 
   async function probeListed(): Promise<void> {
@@ -193,16 +178,13 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     absent: () => images.absent(),
     unverified: () => images.unverified.list(),
     neverResponded: (registry) => probed.has(registry) && !evidence.wasReached(registry),
-    storeChanged(change) {
-      repositories.storeChanged(change)
-      held.storeChanged(change)
-    },
+    storeChanged: (change) => held.storeChanged(change),
     settingsChanged() {
       grants.update()
       void probeListed()
     },
     async start() {
-      await Promise.all([evidence.load(), withdrawals.load(), repositories.load()])
+      await Promise.all([evidence.load(), withdrawals.load()])
       options.rpc.handle(rpcProtocols.reached, async function* (_, frame) {
         const reports = decodeQueries(frame).map((query) => {
           // A recheck puts these names into a URL.

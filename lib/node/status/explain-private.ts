@@ -180,11 +180,6 @@ export async function explainPrivate(
         outage,
       }
   }
-  if (held !== null && isDigest(held) && imageAccess.grantsOf({ ...name, digest: held }).isForeignInPrivate) {
-    const text = `${registry} authorizes each pull: the repository is private, and Starling has not imported this image`
-    const fix = `give the pod a valid pull secret, or run ${advice.command('import FILE')}, which makes the image public to every pod`
-    return result('good', text, probe?.result === 'missing' ? 'missing' : 'refused', fix)
-  }
   const secretFix = 'give the pod a valid pull secret; without one, containerd may report "not found"'
   if (mode === 'list') return result('good', who, 'refused', secretFix)
   if (probe?.downgrade !== undefined) {

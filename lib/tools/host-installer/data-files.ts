@@ -26,7 +26,6 @@ const stateFiles = anyOf(
   'lost-images',
   'members',
   'node-password',
-  'private-repositories',
   'public-images',
   'quarantine',
   'registries',

@@ -37,11 +37,7 @@ export const blobOf = (digest: Digest, ...repositories: string[]): StoreBlob => 
 })
 
 /** Nodes with real grants and evidence, which see each other's announcements. No registry exists, so a test records its responses. */
-export async function startGranting(
-  t: TestContext,
-  given: GivenAccess = {},
-  isPrivateRepository = () => false,
-) {
+export async function startGranting(t: TestContext, given: GivenAccess = {}) {
   const cleanup = new AsyncDisposableStack()
   t.after(() => cleanup.disposeAsync())
   const state = { nowMs: 0, given, live: new Set<Announcements>() }
@@ -59,7 +55,7 @@ export async function startGranting(
     }
     const evidence = new Evidence(dir, recordingLog())
     cleanup.defer(() => evidence.settled())
-    const grants = new Grants({ catalog, evidence, settings, clock, isPrivateRepository })
+    const grants = new Grants({ catalog, evidence, settings, clock })
     grants.storeChanged({ type: 'snapshot', images: [], blobs: [] })
     function put(name: HeldImage, blobs: readonly StoreBlob[], marks: Partial<StoreImage> = {}) {
       const stored = { namespace: 'k8s.io', name: storedName(name), target: name.digest, ...marks }

@@ -131,15 +131,10 @@ it('peers learn which registries withhold images, and which tags are imports', (
     markedPeers,
   })
   assert.equal(statements.excludesTag(image), false)
-  assert.equal(statements.isOwnImport(image), false)
   const namesOf = (marks: Partial<StoreImage>) => [
     ...localImages({ type: 'image-put', image: { ...storeImage('app:1'), ...marks }, blobs: [] }),
   ]
-  statements.announce([], namesOf({ importer: 'starling' }))
-  const peer = new Statements({ setMarks() {}, markedPeers })
-  assert.deepEqual([statements.isOwnImport(image), peer.isOwnImport(image)], [true, true])
   statements.announce(['a.io'], namesOf({ importer: 'k3s' }))
-  assert.deepEqual([statements.isOwnImport(image), peer.isOwnImport(image)], [false, false])
   assert.deepEqual(
     ['a.io', 'b.io'].map((registry) => statements.hasWithheldFromPeer(registry)),
     [true, false],

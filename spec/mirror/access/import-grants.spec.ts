@@ -260,14 +260,6 @@ it("a local build's grant does not pass to a name that arrives without a pull th
   assert.deepEqual(node.own(), [])
 })
 
-it("in a private repository, only Starling's own import is exempt from the registry's consent", async (t) => {
-  const { node } = await startGranting(t, {}, () => true)
-  for (const importer of ['k3s', 'starling'] as const) {
-    node.import(image, { importer })
-    assert.equal(node.grants.of(image).isForeignInPrivate, importer === 'k3s' || undefined)
-  }
-})
-
 describe('an import record of 0.5.0, which names only a digest,', () => {
   const key = `a.io@${image.digest}`
   for (const [title, marks, isConfirmed, isRefused, proof] of [

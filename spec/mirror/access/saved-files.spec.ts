@@ -3,25 +3,16 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { declarationsFile } from '../../../lib/mirror/access/declared-outages.ts'
-import { privateRepositoriesFile } from '../../../lib/mirror/access/private-repositories.ts'
 import { withdrawalsFile } from '../../../lib/mirror/access/withdrawals.ts'
 import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { digestOf, nameOf, startWorld } from './access-world.ts'
 
 const digest = fakeDigest('1')
-const image = { registry: 'a.io', repository: 'app', digest, isPresumed: false }
 const row = ['a.io', 'app', digest, digest, 7, false]
 
 for (const [name, open, key, valid, invalid] of [
   ['declared-outages', declarationsFile, 'registries', { 'a.io': 1 }, [[1], { 'a.io': 1, 'b.io': '1' }]],
-  [
-    'private-repositories',
-    privateRepositoriesFile,
-    'images',
-    [image],
-    [{}, [null], [{ ...image, digest: [digest] }]],
-  ],
   ['registry-responses', withdrawalsFile, 'images', [row], [{}, [row.with(0, 'a.io/x')], [row.with(4, 'x')]]],
 ] as const)
   it(`the file ${name} counts only with a known version and valid entries`, async () => {

@@ -8,14 +8,12 @@ import { AirGaps } from '../../../lib/mirror/access/air-gaps.ts'
 import { Endpoints } from '../../../lib/mirror/access/endpoints.ts'
 import { LimitedUsers } from '../../../lib/mirror/access/limited-users.ts'
 import { OpenImages, type OpenImagesOptions } from '../../../lib/mirror/access/open-images.ts'
-import { PrivateRepositories } from '../../../lib/mirror/access/private-repositories.ts'
-import { Statements } from '../../../lib/mirror/access/statements.ts'
 import { UnverifiedRegistries } from '../../../lib/mirror/access/unverified-registries.ts'
 import { WithdrawalChecks } from '../../../lib/mirror/access/withdrawal-checks.ts'
 import { Withdrawals } from '../../../lib/mirror/access/withdrawals.ts'
 import { fakeCatalog, recordingLog } from '../../support/fake-cluster.ts'
 import { configWith } from '../../support/fixtures.ts'
-import { type Granting, image, manifestOf, refused, served } from './granting-nodes.ts'
+import { type Granting, image, manifestOf, served } from './granting-nodes.ts'
 import { isSame, ofManifest, ofRepository, ofTag, separates } from './separation.ts'
 
 type Node = Granting['node']
@@ -79,21 +77,6 @@ separates('the end of such grants by a declined pull', ofRepository, ({ node, pe
     node.grants.pullDeclined(image)
     node.pull(name)
     return node.own(name).length === 0
-  },
-])
-
-separates("the mark of Starling's own import", ofManifest, ({ node, peer }) => {
-  const [own, other] = [node, peer].map(({ catalog }) => new Statements(catalog)) as [Statements, Statements]
-  own.announce([], node.import(image, { importer: 'starling' }))
-  return [own, other].map((statements) => (name) => statements.isOwnImport(name))
-})
-
-separates("the mark of another tool's import", ofManifest, ({ node, peer }) => [
-  (name) => {
-    const own = isSame(name, ...ofManifest) ? [] : node.import(name, { importer: 'starling' })
-    node.remove()
-    new Statements(node.catalog).announce([], [...node.import(image, { importer: 'k3s' }), ...own])
-    return !new Statements(peer.catalog).isOwnImport(name)
   },
 ])
 
@@ -180,17 +163,6 @@ separates('a running check of a withdrawn image', ofManifest, ({ node }) => [
     return requested.length === 1
   },
 ])
-
-separates('the knowledge that a repository is private', ofRepository, async ({ node, peer }) => {
-  const [own, other] = [node, peer].map(
-    (one) => new PrivateRepositories({ ...one, holds: () => false, isImport: () => false, file: noFile }),
-  ) as [PrivateRepositories, PrivateRepositories]
-  await own.load()
-  own.storeChanged({ type: 'snapshot', images: node.pull().map(({ stored }) => stored), blobs: [] })
-  node.evidence.setVerdict(manifestOf(image), refused)
-  await own.review()
-  return [own, other].map((repositories) => (name) => repositories.has(name))
-})
 
 separates("a rate limit on a user's secrets", ['registry', 'reference'], ({ node }) => {
   const users = new LimitedUsers(node.clock)

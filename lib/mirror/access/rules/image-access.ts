@@ -24,8 +24,6 @@ export type RegistryState = 'down' | 'rate-limit' | 'obstructed'
 /** The known facts about one manifest under one repository. An absent fact never opens an image. */
 export interface ImageFacts {
   readonly importProof?: ImportProof | undefined
-  /** Another tool has imported or built the image, in a repository that the cluster knows to be private. */
-  readonly isForeignInPrivate?: boolean
   /** A live holder has recorded that the registry served the manifest anonymously. */
   readonly wasServed?: boolean
   /** The registry has since refused or blocked it, and no outage is declared. */
@@ -86,7 +84,7 @@ export function imageAccess(
   name: RepositoryName,
   facts: ImageFacts = {},
 ): ImageAccess {
-  const access = forAnyPod(settings, name, facts.isForeignInPrivate ? asPulled(facts) : facts)
+  const access = forAnyPod(settings, name, facts)
   if (access.isOpen || access.reason === 'blocked' || !isOutage(facts)) return access
   return forKnownClients(settings, facts) ?? access
 }
@@ -106,15 +104,6 @@ function isOutage(facts: ImageFacts): boolean {
   const { registryState, hosts, hasNeverResponded = true, failsForContainerd, isUpForContainerd } = facts
   const isDown = registryState === 'down' && hosts === undefined && !isUpForContainerd
   return facts.isOutageProven === true || (isDown && (!hasNeverResponded || failsForContainerd === true))
-}
-
-/** Such an import is as private as the images that its repository has refused. */
-function asPulled(facts: ImageFacts): ImageFacts {
-  return {
-    ...facts,
-    importProof: undefined,
-    verdict: facts.verdict ?? { isPublic: false, isVerified: false },
-  }
 }
 
 function forAnyPod(
