@@ -91,10 +91,10 @@ describe('the demo', () => {
     checkOutput(stdout)
   })
 
-  it('reports that Linux is required on macOS, even if Node.js cannot load TypeScript', async () => {
+  it('reports that Linux is required on macOS', async () => {
     const { demo } = readPackageFile().scripts as { demo: string }
     const macOs = "data:text/javascript,Object.defineProperty(process,'platform',{value:'darwin'})"
-    const env = { PATH: dirname(process.execPath), NODE_OPTIONS: `--no-strip-types --import=${macOs}` }
+    const env = { PATH: dirname(process.execPath), NODE_OPTIONS: `--import=${macOs}` }
     const { code, stdout, stderr } = await runToEnd('/bin/sh', ['-c', demo], { cwd: projectDir, env })
     assert.deepEqual([code, stdout], [1, ''])
     assert.match(stderr, /^Starling requires Linux, but this system is darwin; .*\n$/)

@@ -16,7 +16,7 @@ import { forbidFetching } from './test-cache.ts'
 import { changedSince, specsOf, splitAffected } from './test-run/changed.ts'
 import { fillCompileCache } from './test-run/compile-cache.ts'
 import { readSource } from './test-run/dependencies.ts'
-import { envOf, groupsOf, hasRepetitions, nodeFlagsOf, type TestGroup } from './test-run/groups.ts'
+import { envOf, groupsOf, hasRepetitions, largeHeap, nodeFlagsOf, type TestGroup } from './test-run/groups.ts'
 import { type RunnerOptions, readOptions } from './test-run/options.ts'
 import { checksForPrograms, installMissingPackages, packagesOf } from './test-run/packages.ts'
 import { type FileResult, type NameFilter, runFile, runTogether } from './test-run/run-file.ts'
@@ -149,7 +149,7 @@ async function install(packages: readonly string[], { words, changed }: RunnerOp
 }
 
 const afterQuickTier = [
-  'This was the quick tier. The rest uses real containerd and Kubernetes, and takes about 25 minutes.',
+  'This was the quick tier. The rest uses real containerd and Kubernetes, and takes about 15 minutes.',
   'Run it as root on Debian, where it installs its programs: npm test -- --rest',
 ]
 
@@ -172,8 +172,7 @@ async function main(): Promise<void> {
   const [parts, bin] = await Promise.all([
     isGate && !options.rest && options.checks ? runChecks() : ([] as Part[]),
     specs.some(startsNodes) ? builtBin() : undefined,
-    // Node.js keeps a separate cache for each set of flags.
-    isGate && fillCompileCache(specs.filter((file) => nodeFlagsOf(file).length === 0)),
+    isGate && fillCompileCache(specs, largeHeap),
   ])
   if (bin !== undefined) process.env[builtVariable] = bin
   mkdirSync(dirname(resultsFile), { recursive: true })

@@ -1,4 +1,6 @@
+import { dirname } from 'node:path'
 import { dependencyReader, readSource } from './dependencies.ts'
+import { checksForPrograms } from './packages.ts'
 import type { Concurrency } from './schedule.ts'
 import { folderOf, schedulingOf, startsNodes, tierOf } from './spec-names.ts'
 
@@ -14,14 +16,20 @@ export interface TestGroup {
 }
 
 /**
- * V8 collects the complete heap after each 64 MiB of buffers, which takes a third of the CPU time of a spec that generates images.
- * Nodes keep the flags of production. Light specs keep the defaults, because some of them test garbage collection.
+ * By default, V8 begins with a small heap, and collects all of it after each 64 MiB of buffers. That takes up to a third of a spec's
+ * CPU time. Nodes in processes of their own keep the flags of production.
  */
-export function nodeFlagsOf(file: string): string[] {
-  return startsNodes(file)
-    ? ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=128']
-    : []
-}
+export const largeHeap = [
+  '--external-memory-accounted-in-global-limit',
+  '--initial-old-space-size=256',
+  '--min-semi-space-size=32',
+  '--max-semi-space-size=32',
+]
+
+/** Such a spec measures its process or tests garbage collection, so it gets a process of its own with V8's defaults. */
+const testsMemory = (file: string) => file.includes('memory')
+
+export const nodeFlagsOf = (file: string): readonly string[] => (testsMemory(file) ? [] : largeHeap)
 
 /** A quick spec downloads nothing, and each Node.js process would parse the machine's additional CAs. */
 export function envOf(file: string): Record<string, string> {
@@ -48,13 +56,16 @@ const harness = ['spec/wiring/harness/host-paths.ts', 'spec/wiring/harness/api-s
 
 /** Files with the same key can share a process. */
 function processKeyOf(file: string): string {
-  if (tierOf(file) !== 'quick' || startsNodes(file) || schedulingOf(file) !== undefined) return file
+  if (testsMemory(file) || startsNodes(file) || schedulingOf(file) !== undefined) return file
   const code = readSpecCode([file])
   const usesHarness = harness.filter((path) => code.delete(path)).length > 0
   const needsOwn = code
     .entries()
     .some(([path, text]) => changesProcess.test(text) || (path !== file && hasTopLevelHook.test(text)))
-  return needsOwn ? file : `${folderOf(file)} ${usesHarness}`
+  if (needsOwn) return file
+  // The gate's specs take longer, so all of one area would still be running after the others have ended.
+  const place = tierOf(file) === 'quick' ? folderOf(file) : `${dirname(file)} ${checksForPrograms(file)}`
+  return `${tierOf(file)} ${place} ${usesHarness}`
 }
 
 function groupOf(file: string) {
@@ -78,7 +89,7 @@ const separately = (files: readonly string[]) => files.map((file) => [file])
  * other heavy specs, whose load would slow its nodes far more than its control. Those come next, two at a time or more while they
  * leave the cores idle, and then the specs that must run alone. Long simulations fill the gaps.
  * @param waiting the files that wait for the installation of programs
- * @param mayShare whether quick specs of one directory share a process, which halves their CPU time
+ * @param mayShare whether light specs of one directory share a process, which halves their CPU time
  */
 export function groupsOf(
   files: readonly string[],
