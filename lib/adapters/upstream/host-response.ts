@@ -32,6 +32,8 @@ export interface HostResponse extends HostStatus {
   readonly page?: Digest
   /** The status is one of the `denials`, and comes from a registry or its token service. */
   readonly isExplicit?: true
+  /** The host or its token service has responded 401 or 403, and not with a web page. Registries agree on no other format. */
+  readonly isDenied?: true
   /** The host has requested credentials on the way to this response. Containerd sends none otherwise. */
   readonly wasChallenged?: true
   /**
@@ -76,17 +78,17 @@ export function isRefusal(response: HostResponse): boolean {
 }
 
 /**
- * The denial of the last host. No outage looks like a block, so any such host's block counts. Other denials must be the registry's own,
- * because a cache may send them in an outage. They also need every earlier host to work, because the image may exist only there.
+ * The denial of the last host, if that blocks or lacks the image. No outage looks like a block, so a cache's block counts too. A deletion
+ * must be the registry's own, and needs every earlier host to work, because the image may exist only there.
  */
-export function denialOf(all: readonly HostResponse[]): Denial | undefined {
+export function denialOf(all: readonly HostResponse[]): Exclude<Denial, 'refused'> | undefined {
   const responses = withoutFailedSchemes(all)
   const last = responses.at(-1)
-  if (!last?.isExplicit) return undefined
-  const denial = denials[last.status]
+  const denial = last?.isExplicit && denials[last.status]
   if (denial === 'blocked') return denial
-  const isCertain = last.host.namespace === undefined && !responses.some((one) => outcomeOf(one) === 'outage')
-  return isCertain ? denial : undefined
+  const isCertain =
+    last?.host.namespace === undefined && !responses.some((one) => outcomeOf(one) === 'outage')
+  return denial === 'deleted' && isCertain ? denial : undefined
 }
 
 /** A plain-HTTP registry is usually followed by its own HTTPS address, whose failure shows nothing about the registry. */

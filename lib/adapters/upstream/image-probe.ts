@@ -45,8 +45,10 @@ export interface ImageProbe {
   readonly source?: string | undefined
   /** The refusing host, if it is not the registry itself. */
   readonly mirror?: string
-  /** The registry's explicit response about the requested reference. */
+  /** The explicit response of the last host about the requested reference. */
   readonly denial?: Denial
+  /** An earlier host has refused it. That withdraws an image whose `source` is one of these: that host, or one before it. */
+  readonly refusedSources?: readonly string[]
   /** The refusal was a 403. */
   readonly isForbidden?: true
   /** The refusal was a redirect or token realm from HTTPS to this HTTP origin. */
@@ -107,10 +109,10 @@ export async function probeHosts(
   const { outcome, by } = found
   const source = hostId(by.host)
   const names = [...new Set([reference, ...held])]
-  const denial = denialOf(responses)
+  const denial = denialIn(responses, hosts)
   if (outcome === 'refused')
     return {
-      ...(denial && { denial }),
+      ...denial,
       result: outcome,
       withheld: names,
       source,
@@ -130,7 +132,7 @@ export async function probeHosts(
     )
     const served = probes.flatMap((probe) => probe.served ?? [])
     return {
-      ...(denial && { denial }),
+      ...denial,
       result: outcome,
       served,
       withheld: names.filter((one) => !served.includes(one)),
@@ -160,4 +162,18 @@ export async function probeHosts(
   if (missing.length > 0 && by.isRenamed) return { result: 'missing', withheld: missing }
   const isUncertain = outage !== undefined || (missing.length > 0 && hosts.length > 1)
   return { ...evidence, result: isUncertain ? 'inconclusive' : 'given' }
+}
+
+/** A cache in front of an image's source may refuse every anonymous client, which shows nothing about the image. */
+function denialIn(
+  responses: readonly HostResponse[],
+  hosts: readonly UpstreamHost[],
+): Pick<ImageProbe, 'denial' | 'refusedSources'> {
+  const [denial, refusal] = [denialOf(responses), responses.findLast(({ isDenied }) => isDenied)]
+  if (denial === 'blocked' || refusal === undefined) return { ...(denial && { denial }) }
+  const ids = hosts.map(hostId)
+  const refusedSources = ids.slice(0, ids.lastIndexOf(hostId(refusal.host)) + 1)
+  return refusedSources.length === ids.length
+    ? { denial: 'refused' }
+    : { ...(denial && { denial }), refusedSources }
 }

@@ -106,8 +106,14 @@ async function sendRequest(
       const failed = errorResponse(host, response)
       return { ...failed, problem: `${failed.problem} ${withoutCertificate}`, lacksCertificate: true }
     }
-    if (status >= 400)
-      return unlessLogin({ ...errorResponse(host, response), ...(isExplicit && { isExplicit }) })
+    if (status >= 400) {
+      const isDenied = !request.stopsAtLogin && deniesAccess(response.denial ?? response)
+      return unlessLogin({
+        ...errorResponse(host, response),
+        ...(isExplicit && { isExplicit }),
+        ...(isDenied && { isDenied }),
+      })
+    }
     const page = request.readsPages && { page: hashOf(body ?? Buffer.alloc(0)) }
     // Containerd accepts any successful status.
     if (status !== 200) return { ...refused, ...(status < 300 && page) }
@@ -125,17 +131,19 @@ async function sendRequest(
   }
 }
 
+const deniesAccess = ({ status, headers }: HttpResponse) =>
+  denials[status] === 'refused' && !/html/i.test(headers['content-type'] ?? '')
+
 /** Firewalls, gateways and maintenance pages use the same statuses, but have neither a registry's header nor its list of errors. */
 function isRegistryRefusal({ status, headers, body }: HttpResponse): boolean {
   if (denials[status] === undefined) return false
   const type = headers['content-type']?.toLowerCase() ?? ''
   const isJson = type.startsWith('application/json')
   // A reverse proxy may add that header to its own pages too.
-  if ('docker-distribution-api-version' in headers)
-    return isJson || type === '' || ('www-authenticate' in headers && !type.includes('html'))
+  if ('docker-distribution-api-version' in headers) return isJson || type === ''
   if (!isJson) return false
   // A response to HEAD has no body. A gateway's 404 also affects the API root, which the caller has checked.
-  return status === 404 || 'www-authenticate' in headers || /"errors"\s*:\s*\[/.test(String(body))
+  return status === 404 || /"errors"\s*:\s*\[/.test(String(body))
 }
 
 /** A refusal that is neither a challenge nor a registry's own. */

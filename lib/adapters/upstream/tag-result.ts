@@ -41,7 +41,12 @@ export function hasLogin(response: HostResponse): boolean {
 
 /** @param responses in containerd's order */
 export function resultOf(responses: readonly HostResponse[]): TagCheck {
-  return { ...stateOf(responses), ...(responses.some(hasLogin) && { hasLogin: true }) }
+  const isDenied = responses.some((one) => one.isDenied) && !responses.some(({ status }) => status === 200)
+  return {
+    ...stateOf(responses),
+    ...(responses.some(hasLogin) && { hasLogin: true }),
+    ...(isDenied && { isDenied }),
+  }
 }
 
 function stateOf(responses: readonly HostResponse[]): TagCheck {

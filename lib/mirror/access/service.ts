@@ -102,8 +102,6 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     held: () => grants.pulledImages(),
     file: withdrawalsFile(options.config.dataDir, options.log),
   })
-  const rankOf = (image: HeldImage) => precedingHolders(image, options).length
-  const checks = new WithdrawalChecks({ ...options, withdrawals, endpoints, evidence, grants, rankOf })
   const images = new OpenImages({
     ...options,
     withdrawals,
@@ -112,6 +110,16 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     grants,
     askPeers: (query, audience) =>
       recipients(query, audience, options).map((peerId) => askPeer(options.rpc, peerId, query)),
+  })
+  const rankOf = (image: HeldImage) => precedingHolders(image, options).length
+  const checks = new WithdrawalChecks({
+    ...options,
+    withdrawals,
+    endpoints,
+    evidence,
+    grants,
+    rankOf,
+    peers: images.peers,
   })
   const airGaps = new AirGaps({ client: options.client, unverified: images.unverified, clock: options.clock })
   const usesEvidence = () => settings().mode !== 'list' || hasOutageException(settings())

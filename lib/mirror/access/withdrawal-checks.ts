@@ -17,7 +17,8 @@ import {
   timeMsOf,
 } from './rules/latest-response.ts'
 import { isServedByEndpoint } from './rules/verdict-basis.ts'
-import { byDigest, type HeldImage, type ManifestName, manifestKey } from './verdict.ts'
+import type { SharedEvidence } from './shared-evidence.ts'
+import { type AccessVerdict, byDigest, type HeldImage, type ManifestName, manifestKey } from './verdict.ts'
 import type { Withdrawals } from './withdrawals.ts'
 
 /** A holder leaves a check to each holder before it for at most this long. A check without a result is repeated after the same time. */
@@ -39,6 +40,7 @@ export interface WithdrawalChecksOptions {
   readonly withdrawals: Withdrawals
   readonly endpoints: Pick<Endpoints, 'probeImage'>
   readonly evidence: Pick<Evidence, 'verdict'>
+  readonly peers: Pick<SharedEvidence, 'learn'>
   readonly grants: Pick<Grants, 'of' | 'pulledImages' | 'withheld'>
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'findHolders' | 'findTag' | 'builds'>
   /** The number of live holders that precede this node. */
@@ -81,7 +83,7 @@ export class WithdrawalChecks {
   async tagChecked(name: ManifestName, check: TagCheck): Promise<void> {
     if (check.state === 'served')
       void this.#recheckBuilds({ ...name, builds: [check.digest] }, (state) => state !== 'served')
-    else if (check.state === 'refused' && (check.isBlocked || check.refusedBy === 'registry'))
+    else if (check.isDenied || 'isBlocked' in check)
       await this.#recheckBuilds(name, (state) => !closesImage(state))
     else if (check.state === 'missing' && check.refusedBy === 'registry')
       await this.#recheckBuilds(name, (state) => state === 'served', 'name')
@@ -195,12 +197,25 @@ export class WithdrawalChecks {
     return isReplaced ? 'served' : ofBuild
   }
 
-  async #request({ registry, repository, reference }: ManifestName) {
+  async #request(image: HeldImage) {
+    const { registry, repository, reference } = image
     const probe = await this.#options.endpoints
       .probeImage({ registry, repository, reference }, { held: [], isPatient: true })
       .catch(() => undefined)
-    const response: ResponseState | undefined = probe?.result === 'given' ? 'served' : probe?.denial
+    const isRefused = probe?.refusedSources && (await this.#cameFrom(image, probe.refusedSources))
+    const response: ResponseState | undefined =
+      probe?.result === 'given' ? 'served' : isRefused ? 'refused' : probe?.denial
     return { response, served: probe?.served ?? [] }
+  }
+
+  /** Whether one of these hosts has served the image. Only its holders have recorded that. */
+  async #cameFrom(image: HeldImage, hostIds: readonly string[]): Promise<boolean> {
+    const { evidence, peers } = this.#options
+    const manifest = byDigest(image, image.digest)
+    const verdicts: (Partial<AccessVerdict> | undefined)[] = [evidence.verdict(manifest)]
+    if (!isServedByEndpoint(evidence.verdict(manifest)))
+      await peers.learn(manifest, 'holders', 'read', ({ verdict }) => verdicts.push(verdict))
+    return verdicts.some((verdict) => verdict?.isPublic && hostIds.includes(verdict.source ?? ''))
   }
 
   /** Usually a whole repository becomes private, and its other images should not stay public until their daily checks. */

@@ -34,8 +34,8 @@ for (const [title, hosts, isWithdrawn, more] of [
   ["a registry's 404", [status(404)], true],
   ["a registry's 401 for an anonymous token", [withTokens(token, status(401))], true],
   ["a token service's 403", [withTokens(sends(403, json, '{"errors":[{"code":"DENIED"}]}'), serves)], true],
-  ["a gateway's 403 in JSON", [forbids], false],
-  ["a gateway's 403 in front of the token service", [withTokens(forbids, serves)], false],
+  ["a gateway's 403 in JSON", [forbids], true],
+  ["a gateway's 403 in front of the token service", [withTokens(forbids, serves)], true],
   ['a maintenance page', [sends(200, 'text/html')], false],
   ["a token service's maintenance page", [withTokens(sends(200, 'text/html'), serves)], false],
   ["a firewall's 403", [sends(403, 'text/html')], false],
@@ -53,6 +53,12 @@ for (const [title, hosts, isWithdrawn, more] of [
     assert.equal(denial !== undefined, isWithdrawn)
   })
 
+const giteaRefusal: Respond = (response, request) =>
+  sends(
+    401,
+    'text/plain',
+    'reqPackageAccess',
+  )(response.setHeader('www-authenticate', 'Basic realm="Gitea"'), request)
 const harborBlock = sends(412, json, '{"errors":[{"code":"PROJECTPOLICYVIOLATION"}]}')
 
 for (const [title, hosts, denial, more] of [
@@ -60,9 +66,10 @@ for (const [title, hosts, denial, more] of [
   ["a registry's 451 behind a failing cache", [status(503), status(451)], 'blocked'],
   ["a registry's 401 behind a cache that lacks the image", [status(404), status(401)], 'refused'],
   ["a token service's 401", [withTokens(status(401), serves)], 'refused'],
+  ["Gitea's 401 in plain text", [withTokens(token, giteaRefusal)], 'refused'],
   ["a registry's 410", [status(410)], 'deleted'],
-  ["a registry's 401 behind a failing cache", [status(503), status(401)], undefined],
-  ['the 401 of a cache without a fallback', [status(401)], undefined, { namespace: name.registry }],
+  ["a registry's 401 behind a failing cache", [status(503), status(401)], 'refused'],
+  ['the 401 of a cache without a fallback', [status(401)], 'refused', { namespace: name.registry }],
   ['the 412 of a cache without a fallback', [status(412)], 'blocked', { namespace: name.registry }],
   ["a gateway's 412 in JSON", [sends(412, json, '{"message":"no"}')], undefined],
   ["a proxy's 451 page", [behindProxy(sends(451, 'text/html'))], undefined],
@@ -73,7 +80,11 @@ for (const [title, hosts, denial, more] of [
   it(`${title} ${denial ? `shows that an image is ${denial}` : 'is no denial of an image'}`, async (t) => {
     const { client, check } = await setUp(t, hosts, more)
     assert.equal((await client.probeImage({ ...name, reference: digest }, { held: [] })).denial, denial)
-    assert.equal('isBlocked' in (await check({})), denial === 'blocked')
+    const result = await check({})
+    assert.deepEqual(
+      ['isBlocked' in result, 'isDenied' in result],
+      [denial === 'blocked', denial === 'refused'],
+    )
   })
 
 for (const [code, denial] of [

@@ -131,7 +131,16 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     await withdrawals.load()
     cleanup.defer(() => withdrawals.settled())
     const rankOf = () => live().indexOf(announced)
-    const checks = new WithdrawalChecks({ withdrawals, endpoints, evidence, grants, catalog, clock, rankOf })
+    const checks = new WithdrawalChecks({
+      peers: { learn: (...query) => images.peers.learn(...query) },
+      withdrawals,
+      endpoints,
+      evidence,
+      grants,
+      catalog,
+      clock,
+      rankOf,
+    })
     const images: OpenImages = new OpenImages({
       withdrawals,
       isDeclared: () => state.isDeclared,

@@ -113,7 +113,7 @@ export const furtherRules: readonly Rule[] = [
   ['that needs credentials, in an outage', { keys: credentials(), statuses: [401, 503] }, closed],
   ['that was never verified', { keys: credentials(), statuses: [503, 503] }, closed],
   [
-    'that was served anonymously before a gateway refused it',
+    'that was served anonymously before a gateway refused it with a web page',
     { keys: credentials(), statuses: [200, 401], ...retry },
     { secondEntry: resolutions },
   ],

@@ -76,7 +76,15 @@ export async function startHttpNodes({
   const upstream = createServer(({ url = '' }, response) => {
     const headers = { 'content-type': mediaType, 'content-length': size, 'docker-content-digest': target }
     if (status === 200 && url.includes(repository)) response.writeHead(200, headers).end()
-    else response.writeHead(status, isExplicit && { 'docker-distribution-api-version': 'registry/2.0' }).end()
+    else
+      response
+        .writeHead(
+          status,
+          isExplicit
+            ? { 'docker-distribution-api-version': 'registry/2.0' }
+            : { 'content-type': 'text/html' },
+        )
+        .end()
   })
   await once(upstream.listen(0, host), 'listening')
   cleanup.defer(() => upstream.close().closeAllConnections())

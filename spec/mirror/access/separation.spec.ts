@@ -157,6 +157,7 @@ separates('a running check of a withdrawn image', ofManifest, ({ node }) => [
       withdrawals,
       catalog: { ...fakeCatalog({ registries: [] }), hasLocal: () => true },
       endpoints: { probeImage: async (one) => requested.push(one) as never },
+      peers: { learn: async () => 0 },
       rankOf: () => 0,
     })
     await Promise.all([image, name].map((one) => checks.recheckClosed(manifestOf(one))))

@@ -8,7 +8,7 @@ import { digestOf, layerOf, nameOf, type Reply, startWorld, storeImage } from '.
 const hourMs = 3_600_000
 const dayMs = 24 * hourMs
 const image = { ...nameOf('1'), digest: digestOf('1') }
-const refusal = { state: 'refused', hasCredentials: false, refusedBy: 'registry' } as const
+const refusal = { state: 'refused', hasCredentials: false, isDenied: true } as const
 
 /** Two holders of public images, and a node that lacks them. */
 async function startCluster(holds = ['app:1'], exceptions = {}) {
@@ -43,6 +43,8 @@ describe('the daily check of a public image', () => {
   for (const [reply, reason, state] of [
     ['registry 401', 'private', 'refused'],
     ['registry 403', 'private', 'refused'],
+    [401, 'private', 'refused'],
+    [403, 'private', 'refused'],
     ['registry 412', 'blocked', 'blocked'],
     ['registry 451', 'blocked', 'blocked'],
     ['registry 404', 'public', 'deleted'],
@@ -60,7 +62,7 @@ describe('the daily check of a public image', () => {
       assert.deepEqual([world.reasons(), world.second.withdrawals.list()], [['public'], []])
     })
 
-  for (const reply of [401, 403, 412, 451, 'registry 429', 'registry 400', 'ingress', 'reset'] as const)
+  for (const reply of [412, 451, 'registry 429', 'registry 400', 'ingress', 'reset'] as const)
     it(`ignores the response "${reply}"`, async () => {
       await using world = await startCluster()
       await world.after(dayMs, reply)
@@ -227,15 +229,30 @@ describe('a withdrawal', () => {
     assert.deepEqual([world.reasons(), world.state.requests.length], [['blocked'], 1])
   })
 
-  it("is found after a cache's block of a tag, but not after its refusal", async () => {
+  it('is found after the block of a tag, but not after a refusal such as a login page', async () => {
     await using world = await startCluster()
     world.later('registry 412')
-    const ofCache = { ...refusal, refusedBy: 'endpoint' } as const
-    await world.other.checks.tagChecked(nameOf('1'), ofCache)
+    const page = { state: 'refused', hasCredentials: false } as const
+    await world.other.checks.tagChecked(nameOf('1'), page)
     assert.deepEqual(world.reasons(), ['public'])
-    await world.other.checks.tagChecked(nameOf('1'), { ...ofCache, isBlocked: true })
+    await world.other.checks.tagChecked(nameOf('1'), { ...page, isBlocked: true })
     assert.deepEqual(world.reasons(), ['blocked'])
   })
+
+  for (const [title, before, reason] of [
+    ['has served the image', 200, 'private'],
+    ['precedes the host that has served it', 404, 'public'],
+  ] as const)
+    for (const isHolder of [true, false])
+      it(`${reason === 'private' ? 'follows' : 'does not follow'} the refusal of an endpoint that ${title}, on ${isHolder ? 'a holder' : 'another node'}`, async () => {
+        await using world = await startWorld((_, host) => (host === 0 ? before : 200))
+        world.state.hostCount = 2
+        const [holder, other] = [await world.start({ holds: ['app:1'] }), await world.start()]
+        await world.run(2_000)
+        world.later((_, host): Reply => (host === 0 ? 401 : 'reset'))
+        await (isHolder ? holder : other).checks.tagChecked(nameOf('1'), refusal)
+        assert.equal(other.images.accessOfName(nameOf('1')).reason, reason)
+      })
 
   it('does not end when the registry deletes the build and serves another under its tag', async () => {
     await using world = await startWorld(200)
