@@ -1,9 +1,8 @@
-// Connects `public.duringOutage: namespaces` and `hosts` with the catalog, the tags and the registry.
+// Connects `public.duringOutage: namespaces` with the catalog, the tags and the registry.
 
 import { advice } from '../base/core/advice.ts'
 import type { CatalogService } from '../base/core/cluster.ts'
 import { complete } from '../base/core/compose.ts'
-import type { StoreChange } from '../base/core/content-store.ts'
 import { isDigest } from '../base/core/digest.ts'
 import { StarlingError } from '../base/core/errors.ts'
 import { isObject } from '../base/core/is-object.ts'
@@ -16,7 +15,6 @@ import { userRecords } from '../images/keep/keep-facts.ts'
 import { tagMark } from '../images/keep/plan/cluster.ts'
 import { decidingUrls } from '../mirror/access/deciding-urls.ts'
 import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../mirror/access/declared-outages.ts'
-import { heldDigests } from '../mirror/access/held-digests.ts'
 import { LimitedPulls } from '../mirror/access/limited-pulls.ts'
 import { NamespaceAccess, type UseRecords } from '../mirror/access/namespace-access.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
@@ -27,7 +25,6 @@ import type { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { newest } from '../mirror/tags/rules/builds.ts'
 import type { TagNotes } from '../mirror/tags/tag-notes.ts'
 import type { PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
-import { StandaloneHost } from './standalone-host.ts'
 
 export type OutageOptions = Pick<
   PeerNetworkOptions,
@@ -37,7 +34,7 @@ export type OutageOptions = Pick<
 interface Parts {
   readonly catalog: CatalogService
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
-  readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
+  readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
   readonly hints: Pick<OutageHints, 'declared'>
   readonly attempts: Pick<PullAttempts, 'refusalOf' | 'hasTriedAll'>
@@ -54,17 +51,12 @@ export function createOutages(
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
-  const host = new StandaloneHost(
-    complete({ store: config.store, hasPods: listPods !== undefined, clock, root: undefined }),
-  )
-  const servesHosts = () => settings().outageAudience === 'hosts' && host.isPossible
-  const hasNoKubelet = async () => servesHosts() && host.check()
   const declarations = new DeclaredOutages(
     complete({
       catalog,
       clock,
       // Under `credentials`, a declaration also overrules the registry's withdrawal of a public image.
-      isEnabled: () => settings().mode !== 'list' || hasRecords(settings()) || servesHosts(),
+      isEnabled: () => settings().mode !== 'list' || hasRecords(settings()),
       whileDeclared: (isNew) => hints.declared(isNew),
       file: declarationsFile(config.dataDir, log),
     }),
@@ -109,13 +101,6 @@ export function createOutages(
       isLimited: async (name) => (await isStillLimited(name)) && endsAtLimit(name),
       clock,
     }),
-    standalone: {
-      check: hasNoKubelet,
-      wasFound: () => servesHosts() && host.wasFound,
-      held: (name) => heldDigests(catalog, name),
-      choose: async (name) =>
-        isDigest(name.reference) ? name.reference : (await builds.choose(tagOf(name))).digest,
-    },
     hasNoEndpoint: (registry) => settings().hasNoUpstream?.(registry) === true,
     hasNeverResponded: (registry) => images.unverified.hasNeverResponded(registry),
     hasTriedAll: (name) => attempts.hasTriedAll(name),
@@ -135,13 +120,7 @@ export function createOutages(
       builds.chooseAmong(tagOf(name), digests, (digest) => (records.taggedMs(name, digest) ?? 0) / 1000),
     manifestUrls: (image, isReported) => decidingUrls(image, isReported, client, images.witnesses),
   })
-  return {
-    outages: { namespaces, declarations },
-    hasNoKubelet,
-    observeStore(change: StoreChange): void {
-      if (change.type === 'snapshot' && servesHosts()) void host.check()
-    },
-  }
+  return { namespaces, declarations }
 }
 
 /** The action `outage-declare` of the ops API. It takes `{ registry, forMs }` or nothing, and returns all declarations. */
@@ -163,7 +142,7 @@ export function outageActions(network: () => PeerNetwork | undefined): AdminActi
           {
             hint: advice.either({
               pod: advice.set({ 'public.duringOutage': 'namespaces', 'keepUsed.enabled': true }),
-              host: `on a host without a kubelet, ${advice.set({ 'public.duringOutage': 'hosts' })}`,
+              host: `if every client may read every private image, ${advice.set({ 'public.duringOutage': true })}`,
             }),
           },
         )

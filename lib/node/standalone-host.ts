@@ -1,17 +1,14 @@
-// Finds out whether this node is a standalone host: one without a kubelet, on which only root and its delegates can make containerd pull.
+// Finds out whether this node is a standalone host. Without a kubelet, a pull has one set of credentials, and no retry.
 
 import { lstat, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { NodeConfig } from '../base/core/config.ts'
 import { systemErrorCode } from '../base/core/errors.ts'
-import type { Clock } from '../base/core/ports.ts'
 import { deploymentKind } from '../base/system/deployment-kind.ts'
 import { shareReads } from '../base/system/shared-reads.ts'
 import { upTo } from '../base/system/within.ts'
 
 const timeoutMs = 2_000
-/** A prediction may use a result of this age. */
-const maxAgeMs = 10_000
 
 /** A distribution installs one of these before its kubelet first starts. */
 const kubeletPaths = [
@@ -27,7 +24,6 @@ export interface StandaloneHostOptions {
   readonly store: NodeConfig['store']
   /** Starling may list this node's pods. */
   readonly hasPods: boolean
-  readonly clock: Clock
   /** The directory below which the host's files are. */
   readonly root?: string
 }
@@ -36,8 +32,6 @@ export interface StandaloneHostOptions {
 export class StandaloneHost {
   readonly #options: StandaloneHostOptions
   readonly #read = shareReads(() => this.#hasNoKubelet())
-  #wasFound = false
-  #checkedMs = -Infinity
 
   constructor(options: StandaloneHostOptions) {
     this.#options = options
@@ -49,18 +43,9 @@ export class StandaloneHost {
     return !hasPods && store.type === 'containerd' && deploymentKind() !== 'pod' && !process.env.container
   }
 
-  /** The last result, for predictions. An old one is renewed in the background. */
-  get wasFound(): boolean {
-    if (this.#options.clock.monotonicMs() - this.#checkedMs > maxAgeMs) void this.check()
-    return this.#wasFound
-  }
-
   /** Reads the current facts. Never rejects. */
   async check(): Promise<boolean> {
-    this.#checkedMs = this.#options.clock.monotonicMs()
-    const isFound = this.isPossible && (await upTo(timeoutMs, this.#read())) === true
-    this.#wasFound = isFound
-    return isFound
+    return this.isPossible && (await upTo(timeoutMs, this.#read())) === true
   }
 
   async #hasNoKubelet(): Promise<boolean> {

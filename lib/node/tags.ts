@@ -28,6 +28,7 @@ import { TagPulls } from '../mirror/tags/tag-pulls.ts'
 import { TagResolver } from '../mirror/tags/tag-resolver.ts'
 import type { NodeTags, PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
 import { createOutages, type OutageOptions } from './outages.ts'
+import { StandaloneHost } from './standalone-host.ts'
 
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'machineTags'> {
   readonly tagRules: (registry: string) => TagRules
@@ -72,12 +73,14 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   const isLimited = (registry: string) => stopsLookups(upstream.limitOf(registry))
   const isStillLimited = async (name: PulledName) =>
     isLimited(name.registry) && (await images.witnesses.check(name)) === 'limited'
-  const isStandalone = (): Promise<boolean> => hasNoKubelet()
+  const host = new StandaloneHost(
+    complete({ store: config.store, hasPods: options.listPods !== undefined, root: undefined }),
+  )
   const attempts = new PullAttempts({
     originalOf,
     isLimited,
     isStillLimited,
-    isStandalone,
+    isStandalone: () => host.check(),
     listPods: options.listPods,
     listRunning: shareReads(async () => {
       if (config.store.type !== 'containerd') throw new Error('the store is not containerd')
@@ -160,7 +163,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     rng,
     metrics,
   })
-  const { outages, observeStore, hasNoKubelet } = createOutages(
+  const outages = createOutages(
     options,
     complete(parts, { builds, notes, attempts, hasPage, isStillLimited, hints }),
   )
@@ -210,7 +213,6 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       notes.storeChanged(change)
       failures.storeChanged(change)
       served.storeChanged(change)
-      observeStore(change)
     },
     problems: () => [
       ...failures.problems(),

@@ -100,9 +100,8 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'mirror/access/namespaces',
       'integration/kubernetes-outage',
     ],
-    'Only a host without a kubelet needs no record': [
+    'A host without a kubelet is no exception': [
       'mirror/access/outage-audiences',
-      'node/standalone-host',
       'integration/private-guards',
     ],
     'Only a proof of an outage counts, and no text of a tenant': [

@@ -34,43 +34,26 @@ describe('private images beside a containerd without Starling', { skip: skipPref
     isPulled(await world.pull(node, name, secret))
 
   describe('a standalone host', () => {
-    it('gets one in an outage and under a rate limit, but not while the registry refuses it', async () => {
-      const { host, control, first } = world
+    it('gets none in an outage or under a rate limit, like a containerd without Starling', async () => {
+      const { host, control } = world
       const image = await world.runInShop('host/app')
-      await shows(host, image.name, 'standalone-host')
+      await shows(host, image.name, 'private')
       const byDigest = `${registry}/${image.repository}@${image.root.digest}`
-      image.set({ limits: 'valid' })
-      assert.equal(await pulls(host, image.name), false)
-      image.set({})
-      for (const name of [image.name, byDigest])
-        for (const node of [host, control]) assert.equal(await pulls(node, name, secrets.expired), false)
-
-      image.set({ failsAt: 'challenge' })
-      assert.equal((await world.explain(host, image.name)).outcome, 'cluster')
-      for (const name of [image.name, byDigest]) {
-        assert.equal(await world.pull(host, name), image.config.digest)
-        assert.equal(await pulls(control, name), false)
+      for (const rules of [{ failsAt: 'challenge' }, { limits: 'all' }] as const) {
+        image.set(rules)
+        for (const name of [image.name, byDigest])
+          for (const node of [host, control]) assert.equal(await pulls(node, name, secrets.expired), false)
       }
-      assert.equal(await world.starts(first, image.name, { namespace: 'other' }), false)
-
-      image.set({ limits: 'all' })
-      assert.deepEqual([await pulls(host, image.name), await pulls(control, image.name)], [true, false])
     })
 
-    it('gets none once containerd has a pod', async () => {
-      const { host, lab } = world
-      const image = await world.runInShop('host/with-pod')
-      await lab.import(lab.nodes.indexOf(host), 'images.test/sandbox:1', await sleepingImage('sandbox'))
-      using cri = openCri(host.containerd.socket)
-      const sandbox = await world.until('a sandbox runs', () => cri.runSandbox('pod', host.starling.dir))
-      image.set({ failsAt: 'challenge' })
-      try {
-        assert.equal(await pulls(host, image.name), false)
-        assert.equal((await world.explain(host, image.name)).outcome, 'fails')
-      } finally {
-        await cri.removeSandbox(sandbox)
-      }
-      assert.equal(await pulls(host, image.name), true)
+    it('gets an import at its first pull, although the registry refuses that name', async () => {
+      const { host, control, first, lab } = world
+      const name = `${registry}/host/imported:dev`
+      await lab.import(0, name, await sleepingImage('imported'))
+      await sees(host, name, first)
+      await shows(host, name, 'public-import')
+      const results = [await pulls(host, name, secrets.expired), await pulls(control, name, secrets.expired)]
+      assert.deepEqual(results, [true, false])
     })
   })
 

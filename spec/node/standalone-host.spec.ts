@@ -3,7 +3,6 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
 import { loadProtocol } from '../../lib/adapters/stores/containerd/protocol.ts'
-import { systemClock } from '../../lib/base/system/clock.ts'
 import { StandaloneHost, type StandaloneHostOptions } from '../../lib/node/standalone-host.ts'
 import { createGrpcServer } from '../support/grpc-server.ts'
 import { startSmallContainerd } from '../support/small-containerd.ts'
@@ -20,7 +19,6 @@ async function startHost(t: TestContext) {
     new StandaloneHost({
       store: { type: 'containerd', socket, namespaces: ['k8s.io'], contentPath: undefined },
       hasPods: false,
-      clock: systemClock,
       root: temp.path,
       ...options,
     })
@@ -30,13 +28,13 @@ async function startHost(t: TestContext) {
 it('a host is standalone only while containerd responds and has no pod', async (t) => {
   const { containerd, create } = await startHost(t)
   const host = create()
-  const results = [await host.check(), host.wasFound]
+  const results = [await host.check()]
   const sandbox = containerd.createSandbox({ namespace: 'shop', name: 'api', uid: '1' })
-  results.push(await host.check(), host.wasFound)
+  results.push(await host.check())
   sandbox[Symbol.dispose]()
   results.push(await host.check())
   containerd.stop()
-  assert.deepEqual([...results, await host.check()], [true, true, false, false, true, false])
+  assert.deepEqual([...results, await host.check()], [true, false, true, false])
 })
 
 for (const path of ['var/lib/rancher/k3s', 'var/lib/kubelet', 'usr/bin/kubelet', 'usr/local/bin/rke2'])

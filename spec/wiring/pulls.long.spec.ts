@@ -175,31 +175,6 @@ changes(
   },
 )
 
-for (const [cause, failAt] of [
-  ['a pull with a rotated secret', (node, image) => node.pull(image, 'user:revoked')],
-  [
-    'a pull of a deleted tag',
-    async (node, image) => {
-      registry.denials.set(image.repository, 404)
-      return node.pull(image, credentials).finally(() => registry.denials.delete(image.repository))
-    },
-  ],
-] satisfies [string, (node: TestNode, image: PushedImage) => Promise<string>][])
-  it(`a namespace starts its private image in an outage that follows ${cause}`, async (t) => {
-    t.after(() => cluster.reload({}))
-    await cluster.reload({ ...outageSettings, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' })
-    using lifetime = new DisposableStack()
-    const image = await runPrivateImage(lifetime)
-    {
-      using _pod = b.schedule(image, 'shop')
-      assert.equal(await failAt(b, image), 'failed')
-    }
-    using _ = cluster.outage()
-    // The other node has seen no refusal that it could reuse.
-    using _pod = a.schedule(image, 'shop')
-    assert.equal(await a.pull(image, credentials), 'peers')
-  })
-
 it('a node removes the files that only earlier releases write', async () => {
   const names = ['private-repositories', 'refused-pulls', 'refused-pulls.new']
   for (const name of names) await writeFile(b.at('data', name), '{}')
@@ -208,11 +183,12 @@ it('a node removes the files that only earlier releases write', async () => {
   for (const name of names) await assert.rejects(stat(b.at('data', name)), { code: 'ENOENT' })
 })
 
-it('a host gets a private image in an outage, unless it has a pod or runs Starling in one', async (t) => {
+it('a host gets no private image in an outage, and a public one that its registry refuses without a retry, unless it has a pod or runs Starling in one', async (t) => {
   const { KUBERNETES_SERVICE_HOST: apiHost } = process.env
   t.after(async () => {
     process.env.KUBERNETES_SERVICE_HOST = apiHost
     b.listsPods = true
+    await cluster.reload({})
     await b.restart({})
     await cluster.settle()
   })
@@ -220,13 +196,18 @@ it('a host gets a private image in an outage, unless it has a pod or runs Starli
   await b.restart({})
   await cluster.settle()
   const image = await cluster.seed(a, 'private/*:1')
-  using _ = cluster.outage()
-  const inPod = await b.pull(image)
+  const imported = await registry.push('private/*:1')
+  await a.containerd.pull(imported.name, { hosts: [plainHost(registry.url, credentials)] })
+  await cluster.reload({ 'public.repositories': [`${registry.host}/${imported.repository}`] })
+  await cluster.announced(a, imported)
+  const inPod = await b.pull(imported)
   delete process.env.KUBERNETES_SERVICE_HOST
   const pod = b.schedule(image)
-  const withPod = await b.pull(image)
+  const withPod = await b.pull(imported)
   pod[Symbol.dispose]()
-  assert.deepEqual([inPod, withPod, await b.pull(image)], ['failed', 'failed', 'peers'])
+  assert.deepEqual([inPod, withPod, await b.pull(imported)], ['failed', 'failed', 'peers'])
+  using _ = cluster.outage()
+  assert.equal(await b.pull(image, 'user:wrong'), 'failed')
 })
 
 for (const path of ['*:1', 'private/*:1'])

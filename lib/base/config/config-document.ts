@@ -62,7 +62,7 @@ export interface ConfigDocument {
   readonly public?: {
     readonly imports?: boolean
     readonly repositories?: readonly string[]
-    readonly duringOutage?: boolean | 'hosts' | 'namespaces'
+    readonly duringOutage?: boolean | 'namespaces'
   }
   readonly shareLatest?: boolean
   readonly retainLayers?: boolean

@@ -271,10 +271,10 @@ export const configJsonSchema: Schema = {
       ),
       duringOutage: {
         type: ['boolean', 'string'],
-        enum: [true, false, 'hosts', 'namespaces'],
+        enum: [true, false, 'namespaces'],
         description:
-          'Private images, while their registry is down: for hosts without a kubelet (hosts), for the Kubernetes namespaces that have run them (namespaces), or for any pod (true)',
-        default: 'hosts',
+          'Private images, while their registry is down: for the Kubernetes namespaces that have run them (namespaces), or for any pod or other client of containerd (true)',
+        default: false,
         examples: ['namespaces'],
       },
     }),

@@ -83,11 +83,10 @@ export function accessPolicy({
   public: exceptions,
 }: Pick<EffectiveDocument, 'private' | 'public'>): AccessPolicy {
   const { repositories, imports, duringOutage } = exceptions
-  const audience = duringOutage === true ? 'all' : duringOutage || 'none'
   return {
     ...(typeof names === 'string' ? { mode: names, listed: [] } : { mode: 'list', listed: names }),
     publicRepositories: repositories,
     sharesImports: imports,
-    outageAudience: audience === 'hosts' && names !== 'credentials' ? 'none' : audience,
+    outageAudience: duringOutage === true ? 'all' : duringOutage || 'none',
   }
 }

@@ -14,6 +14,11 @@ export interface RemovedSetting {
 export const removedSettings: readonly RemovedSetting[] = [
   { key: 'resolveTags', value: 'fresh', replacement: 'use current instead' },
   { key: 'private', value: 'auto', replacement: 'use credentials instead' },
+  {
+    key: 'public.duringOutage',
+    value: 'hosts',
+    replacement: 'use false instead, or true if every client of containerd may read every private image',
+  },
   { key: 'transfer.mode', replacement: 'delete the key, because Starling always proxies blobs' },
   { key: 'transfer.relay', replacement: 'delete the key, which had no effect' },
   { key: 'transfer.stallTimeout', replacement: 'use registry.stallTimeout instead' },

@@ -8,8 +8,8 @@ export interface AccessPolicy {
   readonly publicRepositories: readonly string[]
   /** Any pod may pull an imported image. A list ignores this. */
   readonly sharesImports: boolean
-  /** The clients that get a private image while its registry is down. A list has no exception for `hosts`. */
-  readonly outageAudience: 'none' | 'hosts' | 'namespaces' | 'all'
+  /** The clients that get a private image while its registry is down. */
+  readonly outageAudience: 'none' | 'namespaces' | 'all'
 }
 
 /** The policy of `private: []`. */

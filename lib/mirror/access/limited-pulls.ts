@@ -25,14 +25,10 @@ export class LimitedPulls {
     this.#reported = new LimitedUsers(options.clock)
   }
 
-  isLimited(name: PulledName): Promise<boolean> {
-    return this.#options.isLimited(name)
-  }
-
   /** Whether the registry limits Starling and each of these pods. Never rejects. */
   async areLimited(waiting: readonly PodFacts[], name: PulledName): Promise<boolean> {
     const { registry } = name
-    if (!(await this.isLimited(name))) return false
+    if (!(await this.#options.isLimited(name))) return false
     const reporting = waiting.filter((pod) => reportsRateLimit(pod, name))
     for (const pod of reporting) this.#reported.add(registry, userIdOf(pod), true)
     const others = waiting.filter((pod) => !reporting.includes(pod))

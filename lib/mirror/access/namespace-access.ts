@@ -29,25 +29,13 @@ export interface UseRecords {
   taggedMs(name: PulledName, digest: Digest): number | undefined
 }
 
-/** The facts for `public.duringOutage: hosts`. */
-export interface StandaloneFacts {
-  /** Whether the setting applies, and this node has no kubelet now. Never rejects. */
-  check(): Promise<boolean>
-  /** Like `check`, from the last result. */
-  wasFound(): boolean
-  /** The builds that the cluster holds under a name. */
-  held(name: PulledName): readonly Digest[]
-  /** The one that the cluster would serve if the image were public. Never rejects. */
-  choose(name: PulledName): Promise<Digest | undefined>
-}
-
 export interface NamespaceAccessOptions {
   readonly images: Pick<OpenImages, 'accessOf' | 'withdrawalOf'>
   readonly records: UseRecords
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
   readonly silence: Pick<SilentRegistries, 'find' | 'isDown'>
-  readonly limits: Pick<LimitedPulls, 'isLimited' | 'areLimited'>
+  readonly limits: Pick<LimitedPulls, 'areLimited'>
   readonly isDeclared: (registry: string) => boolean
   readonly hasNoEndpoint: (registry: string) => boolean
   readonly hasNeverResponded: (registry: string) => boolean
@@ -55,7 +43,6 @@ export interface NamespaceAccessOptions {
   readonly failsForContainerd: (name: PulledName) => Promise<boolean | undefined>
   /** See `PullAttempts.hasTriedAll`. */
   readonly hasTriedAll: (name: PulledName) => Promise<boolean>
-  readonly standalone: StandaloneFacts
   /** See `decidingUrls`. */
   readonly manifestUrls: (image: HeldImage, isReported: (url: URL) => boolean) => Promise<readonly URL[]>
   /** Undefined outside a pod. */
@@ -72,7 +59,7 @@ const factsOf = (proof: OutageProof): Pick<ImageFacts, 'isOutageProven' | 'fails
   proof === 'confirmed' ? { failsForContainerd: true } : { isOutageProven: true }
 
 /**
- * Gathers the facts for `public.duringOutage: namespaces` and `hosts`, and chooses the build. `imageAccess` decides. A request has
+ * Gathers the facts for `public.duringOutage: namespaces`, and chooses the build. `imageAccess` decides. A request has
  * no `entry` if hosts.toml lists the mirror only once.
  */
 export class NamespaceAccess {
@@ -82,14 +69,14 @@ export class NamespaceAccess {
     this.#options = options
   }
 
-  /** Predicts a pull in an outage, on a standalone host or by a pod like one that has run the image. Never waits. */
+  /** Predicts a pull in an outage, by a pod like one that has run the image. Never waits. */
   inOutage(image: HeldImage): ImageAccess {
-    const { images, records, listPods, standalone, hasNoEndpoint, hasNeverResponded } = this.#options
+    const { images, records, listPods, hasNoEndpoint, hasNeverResponded } = this.#options
     const forAny = images.accessOf(image, 'down')
     // Without containerd's CA or proxy, Starling cannot confirm every kind of outage.
     if (forAny.isOpen || (forAny.reason === 'unverified' && !hasNeverResponded(image.registry))) return forAny
     return images.accessOf(image, 'down', {
-      ...(listPods ? { podRecords: [records.hasRun(image)] } : { hasNoKubelet: standalone.wasFound() }),
+      podRecords: listPods && [records.hasRun(image)],
       isOutageProven: hasNoEndpoint(image.registry),
       failsForContainerd: listPods !== undefined,
     })
@@ -100,9 +87,8 @@ export class NamespaceAccess {
     const { log } = this.#options
     const decision = await this.decide(name, entry, { isPull: true })
     if (decision.state === 'served') {
-      const audience = decision.namespaces.length > 0 ? 'to its namespaces' : 'on a host without a kubelet'
       const cause = decision.proof === 'refused' ? 'it was public' : 'its registry is down'
-      log.warn({ ...decision, ...name }, `a private image is served ${audience}: ${cause}`)
+      log.warn({ ...decision, ...name }, `a private image is served to its namespaces: ${cause}`)
     } else if ('pod' in decision)
       log.info({ ...decision, ...name }, 'a pod blocks a private image in an outage')
     return decision
@@ -119,39 +105,7 @@ export class NamespaceAccess {
   ): Promise<NamespaceDecision> {
     const { listPods, hasNoEndpoint } = this.#options
     if (entry === undefined && !hasNoEndpoint(name.registry)) return noPod
-    return listPods ? this.#decideForPods(name, entry, isPull) : this.#decideForHost(name, entry, isPull)
-  }
-
-  /**
-   * Every client of such a host is root, who can read any image of the cluster anyway. A registry that has never responded does not
-   * count as down here, because a client may still reach it after the second entry, as `ctr --plain-http` does.
-   */
-  async #decideForHost(
-    name: PulledName,
-    entry: MirrorEntry | undefined,
-    isPull: boolean,
-  ): Promise<NamespaceDecision> {
-    const { images, standalone, silence, limits, isDeclared } = this.#options
-    const [any] = standalone.held(name)
-    if (any === undefined || !(await standalone.check())) return noPod
-    const held = { digest: any, ...name }
-    const early =
-      entry === 'second' && isDeclared(name.registry) ? 'declared' : await this.#earlyProof(held, entry)
-    const isDown = early === undefined && entry === 'second' && (await silence.isDown(held, isPull))
-    const isLimited = entry === 'second' && !isDown && (await limits.isLimited(name))
-    const outage = isDown ? 'confirmed' : (early ?? (isLimited ? 'limited' : undefined))
-    const isRefused = (digest: Digest) => images.withdrawalOf({ ...name, digest }) === 'refused'
-    if (outage === undefined && !(entry === 'second' && standalone.held(name).some(isRefused))) return noPod
-    // A kubelet may have started during the wait for the proof.
-    const [digest, hasNoKubelet] = await Promise.all([standalone.choose(name), standalone.check()])
-    if (digest === undefined || (outage === undefined && !isRefused(digest))) return noPod
-    const proof = outage ?? 'refused'
-    return images.accessOf({ digest, ...name }, 'down', {
-      hasNoKubelet,
-      isOutageProven: proof !== 'confirmed',
-    }).isOpen
-      ? { state: 'served', digest, proof, namespaces: [] }
-      : noPod
+    return listPods ? this.#decideForPods(name, entry, isPull) : noPod
   }
 
   /** The proofs that need no failure of containerd. */

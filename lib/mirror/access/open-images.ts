@@ -83,7 +83,7 @@ export class OpenImages {
   accessOf(
     image: HeldImage,
     registryState?: RegistryState,
-    pods?: Pick<ImageFacts, 'podRecords' | 'hasNoKubelet' | 'isOutageProven' | 'failsForContainerd'>,
+    pods?: Pick<ImageFacts, 'podRecords' | 'isOutageProven' | 'failsForContainerd'>,
   ): ImageAccess {
     const { evidence, grants, settings } = this.#options
     const { registry } = image

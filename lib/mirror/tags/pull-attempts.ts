@@ -100,10 +100,11 @@ export class PullAttempts {
   async hasTriedAll(name: PulledName, endsAtPage = false): Promise<boolean> {
     const { registry } = name
     const pods = await this.#pods(name)
+    if (pods === undefined && (await this.#options.isStandalone())) return true
     const pulling = pods && [...pods.waiting, ...pods.unreported]
     // A known limit does not explain the failure if the registry has just refused Starling instead.
     const isLimited = this.#options.isLimited(registry) && this.refusalOf(name) === undefined
-    if (isLimited && (await this.#endsWithoutBackOff(name, pulling))) return true
+    if (isLimited && pulling && (await this.#endsWithoutBackOff(name, pulling))) return true
     // Under a limit, a pod without secrets gives up any second credential of its node.
     const mayHaveMore = (pod: PodFacts) => !isLimited || pod.pullSecrets.length > 0
     // If a pod's status does not show its wait yet, only the timing of the attempts can identify a retry.
@@ -133,12 +134,8 @@ export class PullAttempts {
     this.#limited.add(registry, userIdOf(pod), Math.max(known, tried))
   }
 
-  /**
-   * Under a limit, a pull needs no back-off if it is known how many secrets it tries, and the last of them has just failed.
-   * @param pulling undefined if the pods cannot be listed
-   */
-  async #endsWithoutBackOff(name: PulledName, pulling: readonly PodFacts[] | undefined): Promise<boolean> {
-    if (pulling === undefined) return this.#options.isStandalone()
+  /** Under a limit, a pull needs no back-off if it is known how many secrets it tries, and the last of them has just failed. */
+  async #endsWithoutBackOff(name: PulledName, pulling: readonly PodFacts[]): Promise<boolean> {
     const userIds = pulling.filter(({ pullSecrets }) => pullSecrets.length > 0).map(userIdOf)
     const counts = new Map(userIds.map((id) => [id, this.#limited.get(name.registry, id) ?? Infinity]))
     if (counts.size === 0) return true

@@ -14,7 +14,6 @@ export interface Authorization {
    * The registry's response to an anonymous request. `downgraded`: it leads from HTTPS to HTTP. `not-requested`: the image is an
    * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
    * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
-   * `standalone-host`: it is down, and this node has no kubelet.
    * `policy`: it blocks the image.
    */
   readonly response:
@@ -23,7 +22,6 @@ export interface Authorization {
     | 'missing'
     | 'down'
     | 'namespaces'
-    | 'standalone-host'
     | 'blocked'
     | 'policy'
     | 'waiting'
@@ -199,10 +197,6 @@ function authorizedPlan(
         ? { outcome: 'credentials-required', verdict, ...(fix && { fix }) }
         : plan
     }
-    case 'standalone-host':
-      return plan.outcome === 'cluster'
-        ? { outcome: 'cluster', verdict: `${cause}, so ${plan.verdict} without its authorization` }
-        : plan
     case 'blocked':
       return {
         outcome: 'fails',

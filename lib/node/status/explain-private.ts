@@ -133,8 +133,6 @@ export async function explainPrivate(
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))
   const inOutage =
     held !== null && isDigest(held) ? tags.namespaces.inOutage({ ...name, digest: held }) : undefined
-  if (isAlone && inOutage?.reason === 'standalone-host')
-    return result('warning', `this host has no kubelet, and ${proofs['no-endpoint']}`, 'standalone-host')
   if (isAlone && inOutage?.reason === 'namespaces')
     return result('warning', proofs['no-endpoint'], 'namespaces', `for other pods, ${publishingFix(name)}`)
   if (isAlone)
@@ -151,10 +149,6 @@ export async function explainPrivate(
   const waiting = await deciding
   const isDeclared = tags.declarations.has(registry)
   const isFailing = isDown || isLimited() || isDeclared || wasPublic || probe?.cause === 'down'
-  if (waiting?.state === 'served' && waiting.namespaces.length === 0) {
-    const text = `this host has no kubelet, so it gets ${waiting.digest}: ${proofs[waiting.proof]}`
-    return { ...result('warning', text, 'standalone-host'), outage }
-  }
   if (waiting?.state === 'served') {
     const text = `the waiting pods of ${someOf(waiting.namespaces, 3)} get ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'namespaces'), outage }

@@ -39,7 +39,6 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   'public-import': 'it was imported, and public.imports is true',
   'public-during-outage': 'it is private, and public.duringOutage is set',
   namespaces: 'it is private, and available to the namespaces that have run it',
-  'standalone-host': 'it is private, and this host has no kubelet',
   'air-gapped': 'its registry counts as air-gapped',
   private: 'it is private, or deleted from the registry; see public.repositories and public.duringOutage',
   blocked: 'its registry blocks it',

@@ -59,18 +59,6 @@ describe('a private image under a rate limit', () => {
       { ...limited, hasTriedAll: false, reference: digest },
       'limited',
     ],
-    [
-      'is served on a host without a kubelet',
-      [],
-      { ...limited, mode: 'hosts', kubeletChecks: ['none', 'none'] },
-      'limited',
-    ],
-    [
-      "is withheld from a host's first request",
-      [],
-      { ...limited, mode: 'hosts', kubeletChecks: ['none', 'none'], entry: 'first' },
-      'no-pod',
-    ],
   ] satisfies [string, object[], Situation, string][])
     it(title, async () => {
       const decision = await decide(pods, situation)

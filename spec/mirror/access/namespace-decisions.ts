@@ -48,8 +48,8 @@ export interface Situation {
   readonly entry?: MirrorEntry | 'only'
   readonly hasNoEndpoint?: boolean
   readonly failsForContainerd?: boolean
-  /** Outside a pod: the result of each check for a kubelet. */
-  readonly kubeletChecks?: ('none' | 'found')[]
+  /** Starling may not list pods, as on a standalone host. */
+  readonly isHost?: boolean
   readonly reference?: string
   readonly isDeclared?: boolean
   readonly silence?: 'silent' | 'page'
@@ -102,19 +102,13 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     hasNoEndpoint: () => situation.hasNoEndpoint === true,
     hasNeverResponded: () => facts?.hasNeverResponded === true,
     failsForContainerd: async () => situation.failsForContainerd,
-    standalone: {
-      check: async () => situation.kubeletChecks?.shift() === 'none',
-      wasFound: () => false,
-      held: () => [older, digest],
-      choose: async () => digest,
-    },
     limits: new LimitedPulls({
       isLimited: async () => situation.limits !== undefined,
       clock: { monotonicMs: () => 0, wallMs: () => 0 },
     }),
     isDeclared: () => situation.isDeclared === true,
     manifestUrls: async (_, isReported) => [new URL(manifestUrl)].filter(isReported),
-    listPods: situation.kubeletChecks ? undefined : listing(() => pods),
+    listPods: situation.isHost ? undefined : listing(() => pods),
     listSandboxes: async () => situation.sandboxes ?? assert.fail(),
     log: recordingLog(),
   }).authorize(

@@ -226,12 +226,6 @@ for (const [title, pods, situation, expected] of [
     { state: 'unproven' },
   ],
   [
-    'a host whose kubelet stops during a pull gets no private image',
-    [],
-    { mode: 'hosts', kubeletChecks: ['found', 'none'] },
-    { state: 'no-pod' },
-  ],
-  [
     'a public build goes to a namespace that has run only an older one',
     [pod('shop'), pod('bank')],
     { ran: { shop: [digest], bank: [newer] }, unreadable: digest, publicBuild: newer },

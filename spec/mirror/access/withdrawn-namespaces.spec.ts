@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { allows, decide, digest, image, newer, older, pod, type Situation } from './namespace-decisions.ts'
+import { allows, decide, digest, image, newer, pod } from './namespace-decisions.ts'
 
 const refused = { isDown: false, withdrawn: { [digest]: 'refused' }, hasTriedAll: true } as const
 const blocked = { withdrawn: { [digest]: 'blocked' } } as const
-const onHost = () => ({ mode: 'hosts', kubeletChecks: ['none', 'none'] }) satisfies Situation
 
 for (const [title, pods, situation, state] of [
   ['goes to a namespace that has run it', [pod('shop')], refused, 'served'],
@@ -24,21 +23,14 @@ for (const [title, pods, situation, state] of [
     'served',
   ],
   ['opens no newer private build', [pod('shop')], { ...refused, ran: { shop: [digest, newer] } }, 'unproven'],
-  ['goes to a standalone host', [], { ...refused, ...onHost() }, 'served'],
-  ['is first left to the registry on a host', [], { ...refused, ...onHost(), entry: 'first' }, 'no-pod'],
-  [
-    'opens no newer private build on a host',
-    [],
-    { ...refused, ...onHost(), withdrawn: { [older]: 'refused' } },
-    'no-pod',
-  ],
+  ['goes to no standalone host', [], { ...refused, isHost: true }, 'no-pod'],
 ] as const)
   it(`a refused public image ${title}`, async () =>
     assert.equal((await decide(pods, situation)).state, state))
 
 it('a blocked image goes neither to its namespace nor to a standalone host, even in an outage', async () => {
   assert.deepEqual(
-    [await allows([pod('shop')], blocked), await allows([], { ...blocked, ...onHost() })],
+    [await allows([pod('shop')], blocked), await allows([], { ...blocked, isHost: true })],
     [false, false],
   )
 })

@@ -176,6 +176,7 @@ describe('under a rate limit, with several waiting pods', () => {
 for (const [title, options, intervalsMs] of [
   ['under a rate limit', { listsPods: true, isLimited: true }, [0, 1_000, 3_600_000]],
   ['on a standalone host under a rate limit', { isStandalone: true, isLimited: true }, [0, 3_600_000]],
+  ['on a standalone host after a refusal', { isStandalone: true }, [3_600_000]],
   ['after a refusal', { listsPods: true }, [0, 300, 1_000, 2_000, 4_000, 14_000]],
   ['without the list of pods', { tryMs: 20 }, [0, 50, 300, 1_000, 2_000, 4_000, 14_000]],
 ] as const)

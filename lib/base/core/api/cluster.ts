@@ -100,7 +100,6 @@ export const image = object(
           'tag-disputed',
           'incomplete',
           'namespaces',
-          'standalone-host',
           'no-holder',
         ),
         /** The reason, and any setting that changes it, in one line. */

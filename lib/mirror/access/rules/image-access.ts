@@ -37,8 +37,6 @@ export interface ImageFacts {
   readonly isUpForContainerd?: boolean
   /** For each pod that may be pulling: whether its namespace has run the repository with the same pull secrets. */
   readonly podRecords?: readonly boolean[] | undefined
-  /** The pulling node is known to have no kubelet, so its clients are root. */
-  readonly hasNoKubelet?: boolean
   /** Containerd fails at the registry even without credentials. It matters only if the registry has never responded to Starling. */
   readonly failsForContainerd?: boolean
   /** Containerd's own result or an operator establishes that the registry does not serve the pull, so Starling's view of the registry does not matter. */
@@ -55,7 +53,6 @@ export type ImageReason =
   | 'air-gapped'
   | 'public-during-outage'
   | 'namespaces'
-  | 'standalone-host'
   | 'private'
   | 'blocked'
   | 'import-not-shared'
@@ -63,7 +60,7 @@ export type ImageReason =
   | 'hosts-unknown'
 
 export interface ImageAccess {
-  /** Any pod may pull the image, or with the reasons `namespaces` and `standalone-host` the clients in the facts. Otherwise the registry must authorize the pull. */
+  /** Any pod may pull the image, or with the reason `namespaces` the clients in the facts. Otherwise the registry must authorize the pull. */
   readonly isOpen: boolean
   readonly reason: ImageReason
 }
@@ -92,9 +89,8 @@ export function imageAccess(
 /** The clients that may have a private image while its registry cannot authorize them. */
 function forKnownClients(
   { outageAudience }: AccessSettings,
-  { podRecords = [], hasNoKubelet }: ImageFacts,
+  { podRecords = [] }: ImageFacts,
 ): ImageAccess | undefined {
-  if (outageAudience === 'hosts' && hasNoKubelet) return open('standalone-host')
   const isRun = podRecords.length > 0 && podRecords.every(Boolean)
   return outageAudience === 'namespaces' && isRun ? open('namespaces') : undefined
 }

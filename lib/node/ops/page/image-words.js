@@ -15,7 +15,7 @@ export function outageAnswer({ withoutRegistry }) {
   const { pullable, reason, neededAtStartup } = withoutRegistry
   if (!pullable) return { answer: 'no', note: neededAtStartup ? 'needed-at-startup' : reason }
   if (reason === 'namespaces') return { answer: 'yes', note: 'its namespaces, in an outage' }
-  return { answer: 'yes', note: reason === 'standalone-host' ? 'in an outage' : '' }
+  return { answer: 'yes', note: reason === 'public-during-outage' ? 'in an outage' : '' }
 }
 
 /**

@@ -1,0 +1,42 @@
+// Which namespaces get a private build in an outage.
+
+import assert from 'node:assert/strict'
+import { it } from 'node:test'
+import { createCluster } from './harness/cluster.ts'
+import { becomes } from './harness/features.ts'
+import type { TestNode } from './harness/node.ts'
+import { credentials, type PushedImage } from './harness/registry.ts'
+
+const cluster = await createCluster()
+// A role in a flight would delay the kept copies.
+const settings = { flights: false, 'keepUsed.enabled': true, 'public.duringOutage': 'namespaces' }
+const a = await cluster.start('a', settings)
+const b = await cluster.start('b', settings)
+
+/** Returns the digest of the configuration that a new pod gets. */
+async function pullIn(node: TestNode, namespace: string, image: PushedImage): Promise<string> {
+  using _pod = node.schedule(image, namespace)
+  return await node.containerd.pull(image.name, { credentials }).catch(() => 'failed')
+}
+
+for (const [cause, status, login] of [
+  ['a pull with a rotated secret', undefined, 'user:revoked'],
+  ['a pull of a deleted tag', 404, credentials],
+] as const)
+  it(`a namespace starts its private image in an outage that follows ${cause}`, async () => {
+    const image = await cluster.seed(a, 'private/*:1')
+    using running = a.schedule(image, 'shop')
+    running.start()
+    await becomes(
+      async () => (await b.view.listImages({ search: image.name })).items[0]?.withoutRegistry?.reason,
+      'namespaces',
+    )
+    {
+      using _pod = b.schedule(image, 'shop')
+      if (status) cluster.registry.denials.set(image.repository, status)
+      assert.equal(await b.pull(image, login), 'failed')
+      cluster.registry.denials.delete(image.repository)
+    }
+    using _ = cluster.outage()
+    for (const node of [b, a]) assert.equal(await pullIn(node, 'shop', image), image.config.digest)
+  })
