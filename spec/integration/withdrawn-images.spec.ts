@@ -120,7 +120,7 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     await shows(host, image.name, 'blocked')
   })
 
-  it('a brief 404 or 401 is forgotten about a minute later, without a pull', {
+  it('a brief 404 or 401 is forgotten within a minute, without a pull', {
     skip: beyondGate,
   }, async () => {
     const [missing, refused] = [await runInShop('open/missing'), await runInShop('team/refused')]
@@ -133,7 +133,6 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     await isReported(refused.name)
     assert.ok(await reports(world.host, 'IMAGE_WITHDRAWN', missing.name))
     for (const image of [missing, refused]) image.set({})
-    await elapse(60_000, 'the pause before the first check')
     for (const node of nodes) {
       for (const { name } of [missing, refused])
         await world.until(`${name} is forgotten`, async () => !(await reports(node, 'IMAGE_WITHDRAWN', name)))

@@ -64,7 +64,7 @@ export interface ProbeProgress {
   readonly responses: HostResponse[]
 }
 
-export interface ImageProbeOptions extends Pick<ManifestRequest, 'isPatient'> {
+export interface ImageProbeOptions extends Pick<ManifestRequest, 'isPatient' | 'ignoresPause'> {
   /** The digests that the cluster would serve for the name. */
   readonly held: readonly Digest[]
   /** Returns the `source` of each held digest. It is called only if one host fails and another responds 404. */
@@ -92,12 +92,16 @@ export async function probeHosts(
   hosts: readonly UpstreamHost[],
   options: ImageProbeOptions,
 ): Promise<ImageProbe> {
-  const { held, sources, progress, isPatient, skips } = options
+  const { held, sources, progress, isPatient, ignoresPause, skips } = options
   const { repository, reference } = name
-  const responses = await requests.resolve(hosts, { repository, reference, isPatient }, (response) => {
-    progress?.responses.push(response)
-    return response.status === 200
-  })
+  const responses = await requests.resolve(
+    hosts,
+    { repository, reference, isPatient, ignoresPause },
+    (response) => {
+      progress?.responses.push(response)
+      return response.status === 200
+    },
+  )
   const outcomes = responses.map(outcomeOf)
   const known = outcomes.includes('missing') && outcomes.includes('outage') ? ((await sources?.()) ?? []) : []
   // Hosts that differ only in their scheme share an ID, and the source's own 404 is a refusal.

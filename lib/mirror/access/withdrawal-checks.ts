@@ -9,9 +9,10 @@ import type { Evidence } from './evidence.ts'
 import type { Grants } from './grants.ts'
 import { heldDigests } from './held-digests.ts'
 import {
+  briefPauseMs,
   closesImage,
-  dayMs,
   type ResponseState,
+  type ResponseValue,
   recheckPauseMs,
   stateOf,
   timeMsOf,
@@ -21,10 +22,11 @@ import type { SharedEvidence } from './shared-evidence.ts'
 import { type AccessVerdict, byDigest, type HeldImage, type ManifestName, manifestKey } from './verdict.ts'
 import type { Withdrawals } from './withdrawals.ts'
 
-/** A holder leaves a check to each holder before it for at most this long. A check without a result is repeated after the same time. */
+/** A holder leaves a check to each holder before it for at most this long. */
 const turnMs = 3_600_000
-/** The pause of all daily checks at a registry that has failed or limited a request. */
-const registryPauseMs = 300_000
+/** The pause after a check without a result, for all of a registry's closed images or all of its open ones. */
+const failurePauseMs = { closed: briefPauseMs, open: 300_000 }
+type Group = keyof typeof failurePauseMs
 const planIntervalMs = 15_000
 const shareIntervalMs = 5_000
 /** A pull waits this long for a recheck. A later result still closes the image, usually before containerd has failed at the registry. */
@@ -35,6 +37,16 @@ const maxTracked = 8_192
 
 /** A pull causes a check by `digest` or by `name`. A `scheduled` one is by name too, and the other holders learn its time. */
 type CheckKind = 'digest' | 'name' | 'scheduled'
+
+/** An image's next check. Its times are monotonic, because a response's own time may come from a wrong clock. */
+interface Schedule {
+  /** The response that it follows. */
+  readonly value: ResponseValue
+  /** The time of the first response with that state, as far as this node has seen. */
+  readonly sinceMs: number
+  readonly pauseMs: number
+  dueMs: number
+}
 
 export interface WithdrawalChecksOptions {
   readonly withdrawals: Withdrawals
@@ -56,14 +68,13 @@ export class WithdrawalChecks {
   readonly #options: WithdrawalChecksOptions
   /** By `manifestKey`. */
   readonly #running = new Map<string, Promise<boolean>>()
-  /** When this node found each daily check due, or last got no result. */
-  readonly #waitingSince = createLru<string, { readonly ms: number; readonly turns: number }>(maxTracked)
-  /** The time of the first response that this node has seen of each present withdrawal. */
-  readonly #withdrawnAtMs = createLru<string, number>(maxTracked)
+  /** By `manifestKey`. */
+  readonly #schedules = createLru<string, Schedule>(maxTracked)
+  /** By registry and `#groupOf`. */
   readonly #pausedUntilMs = createLru<string, number>(maxTracked)
   /** The repositories whose images are being rechecked after a refusal. */
   readonly #refusing = new Set<string>()
-  #round: HeldImage[] = []
+  #round: { readonly image: HeldImage; readonly group: Group }[] = []
   #nextPlanMs = Number.NEGATIVE_INFINITY
   #nextShareMs = Number.NEGATIVE_INFINITY
 
@@ -81,6 +92,7 @@ export class WithdrawalChecks {
    * request. Never rejects.
    */
   async tagChecked(name: ManifestName, check: TagCheck): Promise<void> {
+    if (check.state === 'served') this.#resume(name.registry)
     if (check.state === 'served')
       void this.#recheckBuilds({ ...name, builds: [check.digest] }, (state) => state !== 'served')
     else if (check.isDenied || 'isBlocked' in check)
@@ -89,7 +101,7 @@ export class WithdrawalChecks {
       await this.#recheckBuilds(name, (state) => state === 'served', 'name')
   }
 
-  /** Runs the next daily check that is due. Steps may overlap. Never rejects. */
+  /** Runs the next check that is due. Steps may overlap. Never rejects. */
   async step(): Promise<void> {
     const { withdrawals, grants, clock } = this.#options
     const nowMs = clock.monotonicMs()
@@ -99,44 +111,59 @@ export class WithdrawalChecks {
     }
     if (nowMs >= this.#nextPlanMs) {
       this.#nextPlanMs = nowMs + planIntervalMs
-      const sinceMs = (image: HeldImage) => this.#waitingSince.peek(manifestKey(image))?.ms ?? nowMs
-      // An image that keeps failing comes last, so that it delays no other.
-      this.#round = (grants.pulledImages() ?? [])
-        .filter((image) => this.#isDue(image))
-        .sort((a, b) => sinceMs(a) - sinceMs(b))
+      // Closed images come first. An image that keeps failing comes last, so that it delays no other.
+      const due = (grants.pulledImages() ?? []).filter((image) => this.#isDue(image))
+      due.sort((a, b) => this.#scheduleOf(a).dueMs - this.#scheduleOf(b).dueMs)
+      const { closed = [], open = [] } = Object.groupBy(due, (image) => this.#groupOf(image))
+      this.#round = [
+        ...closed.map((image) => ({ image, group: 'closed' as const })),
+        ...open.map((image) => ({ image, group: 'open' as const })),
+      ]
     }
     const index = this.#round.findIndex(
-      ({ registry }) => nowMs >= (this.#pausedUntilMs.peek(registry) ?? nowMs),
+      ({ image, group }) => nowMs >= (this.#pausedUntilMs.peek(`${image.registry} ${group}`) ?? nowMs),
     )
-    const [image] = index < 0 ? [] : this.#round.splice(index, 1)
-    if (image === undefined || !this.#isDue(image)) return
+    const [next] = index < 0 ? [] : this.#round.splice(index, 1)
+    if (next === undefined || !this.#isDue(next.image)) return
+    const { image, group } = next
     // The pause also keeps further steps from a registry that is slow.
-    this.#pausedUntilMs.set(image.registry, nowMs + registryPauseMs)
-    this.#waitingSince.set(manifestKey(image), { ms: nowMs, turns: 1 })
-    if (await this.#check(image, 'scheduled')) this.#pausedUntilMs.delete(image.registry)
+    this.#pausedUntilMs.set(`${image.registry} ${group}`, nowMs + failurePauseMs[group])
+    this.#scheduleOf(image).dueMs = nowMs
+    if (await this.#check(image, 'scheduled')) this.#pausedUntilMs.delete(`${image.registry} ${group}`)
+  }
+
+  /** Call when the registry has served an image. */
+  #resume(registry: string): void {
+    for (const group of Object.keys(failurePauseMs)) this.#pausedUntilMs.delete(`${registry} ${group}`)
+  }
+
+  #groupOf(image: HeldImage): Group {
+    return closesImage(this.#options.withdrawals.stateOf(image)) ? 'closed' : 'open'
   }
 
   #isDue(image: HeldImage): boolean {
-    const { withdrawals, evidence, catalog, rankOf, clock } = this.#options
-    const key = manifestKey(image)
+    const { evidence, catalog, rankOf, clock } = this.#options
     const verdict = evidence.verdict(byDigest(image, image.digest))
     if (!isServedByEndpoint(verdict) || !catalog.hasLocal(image.registry, image.digest)) return false
-    const latest = withdrawals.latest(image)
-    const isWithdrawn = stateOf(latest) !== 'served'
-    const firstMs = this.#withdrawnAtMs.get(key) ?? timeMsOf(latest)
-    this.#withdrawnAtMs.set(key, isWithdrawn ? firstMs : undefined)
-    const pauseMs = isWithdrawn ? recheckPauseMs(timeMsOf(latest) - firstMs) : dayMs
-    const isRecent = (atMs = 0) => Math.abs(clock.wallMs() - atMs) < pauseMs
-    if (isRecent(timeMsOf(latest)) || (!isWithdrawn && isRecent(verdict?.atMs))) {
-      this.#waitingSince.delete(key)
-      return false
-    }
-    const since = this.#waitingSince.get(key) ?? { ms: clock.monotonicMs(), turns: 0 }
-    this.#waitingSince.set(key, since)
-    // Checks without a result, as under a rate limit, also become rarer with the withdrawal's age.
-    const waitedMs = clock.monotonicMs() - since.ms
-    const ageMs = isWithdrawn ? clock.wallMs() - waitedMs - firstMs : dayMs
-    return waitedMs >= (since.turns + rankOf(image)) * Math.min(turnMs, recheckPauseMs(ageMs))
+    const { dueMs, pauseMs } = this.#scheduleOf(image)
+    const waitedMs = clock.monotonicMs() - dueMs
+    return waitedMs >= 0 && waitedMs >= rankOf(image) * Math.min(turnMs, pauseMs)
+  }
+
+  #scheduleOf(image: HeldImage): Schedule {
+    const { withdrawals, evidence, clock } = this.#options
+    const [known, value] = [this.#schedules.get(manifestKey(image)), withdrawals.latest(image)]
+    if (known?.value === value) return known
+    const [state, nowMs] = [stateOf(value), clock.monotonicMs()]
+    const verdictMs = state === 'served' ? evidence.verdict(byDigest(image, image.digest))?.atMs : undefined
+    const ageMs = clock.wallMs() - Math.max(timeMsOf(value), verdictMs ?? 0)
+    // A response from the future is new if it has replaced a known one. Otherwise its age is unknown.
+    const respondedMs = nowMs - (known ? Math.max(0, ageMs) : Math.abs(ageMs))
+    const sinceMs = known && stateOf(known.value) === state ? known.sinceMs : respondedMs
+    const pauseMs = recheckPauseMs(state, respondedMs - sinceMs)
+    const schedule = { value, sinceMs, pauseMs, dueMs: Math.max(nowMs, respondedMs + pauseMs) }
+    this.#schedules.set(manifestKey(image), schedule)
+    return schedule
   }
 
   async #recheckBuilds(
@@ -173,11 +200,14 @@ export class WithdrawalChecks {
   async #check(image: HeldImage, kind: CheckKind): Promise<boolean> {
     const { withdrawals, grants } = this.#options
     const before = withdrawals.latest(image)
+    // A known rate limit can outlast its end by minutes, unless a pull meets it.
+    const ignoresPause = kind === 'scheduled' && closesImage(stateOf(before))
     const response =
       kind === 'digest'
         ? (await this.#request(byDigest(image, image.digest))).response
-        : await this.#requestByName(image)
+        : await this.#requestByName(image, ignoresPause)
     if (response === undefined) return false
+    if (response === 'served') this.#resume(image.registry)
     // A response that has arrived during this request may be the newer one.
     if (response === 'served' && withdrawals.latest(image) !== before) return true
     if (withdrawals.record(image, response, kind === 'scheduled') && response === 'refused') {
@@ -188,19 +218,19 @@ export class WithdrawalChecks {
   }
 
   /** A deleted tag is worth a report, even if its manifest remains. The deletion of a build that its tag has left is routine. */
-  async #requestByName(image: HeldImage): Promise<ResponseState | undefined> {
-    const { response, served } = await this.#request(image)
+  async #requestByName(image: HeldImage, ignoresPause: boolean): Promise<ResponseState | undefined> {
+    const { response, served } = await this.#request(image, ignoresPause)
     const isSettled = response === undefined || response === 'deleted' || served.includes(image.digest)
     if (isSettled || isDigest(image.reference)) return response
-    const ofBuild = (await this.#request(byDigest(image, image.digest))).response
+    const ofBuild = (await this.#request(byDigest(image, image.digest), ignoresPause)).response
     const isReplaced = ofBuild === 'deleted' && !closesImage(this.#options.withdrawals.stateOf(image))
     return isReplaced ? 'served' : ofBuild
   }
 
-  async #request(image: HeldImage) {
+  async #request(image: HeldImage, ignoresPause = false) {
     const { registry, repository, reference } = image
     const probe = await this.#options.endpoints
-      .probeImage({ registry, repository, reference }, { held: [], isPatient: true })
+      .probeImage({ registry, repository, reference }, { held: [], isPatient: true, ignoresPause })
       .catch(() => undefined)
     const isRefused = probe?.refusedSources && (await this.#cameFrom(image, probe.refusedSources))
     const response: ResponseState | undefined =

@@ -59,6 +59,8 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
   const state = {
     script,
     ms: 0,
+    /** The error of every node's wall clock. */
+    skewMs: 0,
     hostCount: 1 as number | undefined,
     private: 'credentials' as NonNullable<GivenAccess['private']>,
     requests: [] as string[],
@@ -109,7 +111,7 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     const evidence = new Evidence(dir, log)
     await evidence.load()
     cleanup.defer(() => evidence.settled())
-    const clock = { monotonicMs: () => state.ms, wallMs: () => state.ms + skewMs }
+    const clock = { monotonicMs: () => state.ms, wallMs: () => state.ms + state.skewMs + skewMs }
     const announced = announcementsOf(dir)
     const live = () => state.nodes.map((node) => node.announced)
     const catalog = { ...catalogOf(holds, () => state.isHeld), ...fakeAnnouncing(announced, live) }

@@ -79,6 +79,16 @@ describe('the daily check of a public image', () => {
     assert.deepEqual([world.state.requests, [...world.state.methods]], [['app:1', 'app:1'], ['HEAD']])
   })
 
+  it('stays daily after the clocks were briefly 30 days ahead', async () => {
+    await using world = await startCluster()
+    world.state.skewMs = 30 * dayMs
+    await world.after(dayMs)
+    await world.after(15_000)
+    Object.assign(world.state, { skewMs: 0, requests: [] })
+    for (let hour = 0; hour < 60; hour++) await world.after(hourMs)
+    assert.deepEqual(world.state.requests, ['app:1', 'app:1'])
+  })
+
   it('passes to the next holder if the first one sends none', async () => {
     await using world = await startCluster()
     world.first.checks.step = async () => {}
@@ -90,12 +100,20 @@ describe('the daily check of a public image', () => {
 
   it('pauses at a rate limit, and is not held up by one image that keeps failing', async () => {
     await using world = await startCluster(['a:1', 'b:2'])
-    await world.after(dayMs, (name) => (name === 'a:1' ? 429 : 200))
+    await world.after(dayMs, (name) => (name === 'b:2' ? 429 : 200))
     await world.after(120_000)
-    assert.deepEqual(world.state.requests, ['a:1'])
+    assert.deepEqual(world.state.requests, ['b:2'])
     await world.after(240_000)
-    await world.after(600_000)
-    assert.deepEqual(world.state.requests, ['a:1', 'b:2'])
+    assert.deepEqual(world.state.requests, ['b:2', 'a:1', 'b:2'])
+  })
+
+  it('resumes as soon as the registry serves a pull', async () => {
+    await using world = await startCluster()
+    await world.after(dayMs, 503)
+    world.state.script = 'registry 412'
+    await world.first.checks.tagChecked(nameOf('2'), { state: 'served', digest: digestOf('2') })
+    await world.after(15_000)
+    assert.deepEqual(world.reasons(), ['blocked'])
   })
 
   it('skips private, imported and excluded images', async () => {
@@ -139,6 +157,28 @@ describe('a withdrawal', () => {
       assert.deepEqual([world.reasons(), world.second.withdrawals.list()], [['public'], []])
     })
 
+  for (const denial of ['registry 401', 'registry 412'] as const)
+    for (const [deniedMs, failure, failedMs] of [
+      [0, 503, 85_000],
+      [0, 429, 85_000],
+      [0, 'reset', 600_000],
+      [600_000, 503, 0],
+    ] as const)
+      it(`ends in the healthy minute after ${deniedMs} ms of "${denial}" and ${failedMs} ms of "${failure}"`, async () => {
+        await using world = await startWorld(200)
+        const { checks, isKnownOpen } = await world.start({ holds: ['app:1'] })
+        await world.run(1_000)
+        world.later(denial)
+        await checks.tagChecked(nameOf('1'), refusal)
+        await world.run(deniedMs)
+        world.state.script = failure
+        await world.run(failedMs)
+        assert.equal(isKnownOpen('1'), false)
+        world.state.script = 200
+        await world.run(60_000)
+        assert.equal(isKnownOpen('1'), true)
+      })
+
   it('that a pull has found ends within minutes, also if the first holder sends no check', async () => {
     await using world = await startCluster()
     world.first.checks.step = async () => {}
@@ -150,39 +190,46 @@ describe('a withdrawal', () => {
     assert.deepEqual(world.reasons(), ['public'])
   })
 
-  it('is checked after doubling pauses by one holder, and then once a day', async () => {
-    await using world = await startCluster()
-    await world.after(dayMs, 'registry 404')
-    const counts = []
-    for (const [steps, stepMs] of [
-      [4 * 60, 15_000],
-      [3 * 23, hourMs / 3],
-      [3 * 24, hourMs / 3],
-    ] as const) {
-      world.state.requests.length = 0
-      for (let step = 0; step < steps; step++) {
-        world.state.ms += stepMs - stepIntervalMs
-        await world.run(stepIntervalMs)
+  for (const [reply, expected] of [
+    ['registry 404', [7, 5, 1]],
+    ['registry 401', [120, 5, 1]],
+  ] as const)
+    it(`by "${reply}" gets ${expected} checks in its first hour, the rest of that day and the next day`, async () => {
+      await using world = await startCluster()
+      await world.after(dayMs, reply)
+      const counts = []
+      for (const [steps, stepMs] of [
+        [4 * 60, 15_000],
+        [3 * 23, hourMs / 3],
+        [3 * 24, hourMs / 3],
+      ] as const) {
+        world.state.requests.length = 0
+        for (let step = 0; step < steps; step++) {
+          world.state.ms += stepMs - stepIntervalMs
+          await world.run(stepIntervalMs)
+        }
+        counts.push(world.state.requests.filter((name) => name === 'app:1').length)
       }
-      counts.push(world.state.requests.length)
-    }
-    assert.deepEqual(counts, [6, 4, 1])
-  })
+      assert.deepEqual(counts, expected)
+    })
 
-  it('is checked ever more rarely while the checks get no result', async () => {
-    await using world = await startWorld(200)
-    await world.start({ holds: ['app:1'] })
-    await world.run(1_000)
-    world.later('registry 404').ms += dayMs
-    await world.run(1_000)
-    Object.assign(world.state, { script: 503, requests: [] })
-    for (let minute = 0; minute < 4 * 60; minute++) {
-      world.state.ms += 59_000
-      await world.run(1_000)
-    }
-    // After 1, 6, 12, 24, 48, 96, 156 and 216 minutes.
-    assert.equal(world.state.requests.length, 8)
-  })
+  for (const [reply, count] of [
+    ['registry 404', 2],
+    ['registry 401', 30],
+  ] as const)
+    it(`by "${reply}" costs a failing registry at most ${count} checks in ten minutes, for any number of images`, async () => {
+      await using world = await startWorld(200)
+      await world.start({ holds: ['a:1', 'b:1', 'c:1'] })
+      await world.run(5_000)
+      world.later(reply).ms += dayMs
+      await world.run(5_000)
+      Object.assign(world.state, { script: 503, requests: [] })
+      await world.run(600_000)
+      assert.ok(
+        world.state.requests.length > 0 && world.state.requests.length <= count,
+        `${world.state.requests}`,
+      )
+    })
 
   it('that returns after a success is checked soon again', async () => {
     await using world = await startCluster()

@@ -23,13 +23,21 @@ export function afterResponse(known: ResponseValue, response: ResponseState, now
 }
 
 export const dayMs = 86_400_000
-const firstRecheckMs = 60_000
+/** With the interval of the plans, this pause still fits into a registry's first healthy minute. */
+export const briefPauseMs = 20_000
+/** A refusal or a block that has lasted longer is a policy, and no fault of the registry. */
+const maxFaultMs = 3_600_000
 
 /**
- * The pause after a check that has found an image withdrawn for `ageMs`. A registry's brief fault is thus noticed to have ended within
- * its own duration, and a lasting withdrawal costs eleven further checks before it gets only the daily one.
+ * The pause after a check that has found an image in the same state for `ageMs`. A closed image would fail in the next outage, so the end
+ * of a fault must be noticed promptly. Otherwise the pauses double, until the image gets only the daily check.
  */
-export const recheckPauseMs = (ageMs: number): number => Math.min(Math.max(ageMs, firstRecheckMs), dayMs)
+export function recheckPauseMs(state: ResponseState, ageMs: number): number {
+  if (state === 'served') return dayMs
+  return closesImage(state) && ageMs < maxFaultMs
+    ? briefPauseMs
+    : Math.min(Math.max(ageMs, briefPauseMs), dayMs)
+}
 
 /** A deleted image stays public, because a registry that has lost its data responds in the same way. */
 export const closesImage = (state: ResponseState): state is 'refused' | 'blocked' =>
