@@ -1,4 +1,4 @@
-// Connects `public.duringOutage: namespaces` with the catalog, the tags and the registry.
+// Connects `public.duringOutage` with the catalog, the tags and the registry.
 
 import { advice } from '../base/core/advice.ts'
 import type { CatalogService } from '../base/core/cluster.ts'
@@ -15,6 +15,7 @@ import { userRecords } from '../images/keep/keep-facts.ts'
 import { tagMark } from '../images/keep/plan/cluster.ts'
 import { decidingUrls } from '../mirror/access/deciding-urls.ts'
 import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../mirror/access/declared-outages.ts'
+import { heldDigests } from '../mirror/access/held-digests.ts'
 import { LimitedPulls } from '../mirror/access/limited-pulls.ts'
 import { NamespaceAccess, type UseRecords } from '../mirror/access/namespace-access.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
@@ -34,7 +35,7 @@ export type OutageOptions = Pick<
 interface Parts {
   readonly catalog: CatalogService
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
-  readonly builds: Pick<ClusterBuilds, 'held' | 'chooseAmong'>
+  readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of'>
   readonly hints: Pick<OutageHints, 'declared'>
   readonly attempts: Pick<PullAttempts, 'refusalOf' | 'hasTriedAll'>
@@ -51,12 +52,13 @@ export function createOutages(
 ) {
   const { config, registryClient: client, upstream, listPods, clock, log } = options
   const { images, settings } = imageAccess
+  const servesAnyPod = () => settings().outageAudience === 'all'
   const declarations = new DeclaredOutages(
     complete({
       catalog,
       clock,
       // Under `credentials`, a declaration also overrules the registry's withdrawal of a public image.
-      isEnabled: () => settings().mode !== 'list' || hasRecords(settings()),
+      isEnabled: () => settings().mode !== 'list' || hasRecords(settings()) || servesAnyPod(),
       whileDeclared: (isNew) => hints.declared(isNew),
       file: declarationsFile(config.dataDir, log),
     }),
@@ -101,6 +103,10 @@ export function createOutages(
       isLimited: async (name) => (await isStillLimited(name)) && endsAtLimit(name),
       clock,
     }),
+    servesAnyPod,
+    held: (name) => heldDigests(catalog, name),
+    choose: async (name) =>
+      isDigest(name.reference) ? name.reference : (await builds.choose(tagOf(name))).digest,
     hasNoEndpoint: (registry) => settings().hasNoUpstream?.(registry) === true,
     hasNeverResponded: (registry) => images.unverified.hasNeverResponded(registry),
     hasTriedAll: (name) => attempts.hasTriedAll(name),

@@ -108,7 +108,6 @@ export function testControl(options: TestControlOptions): RegistryControl {
         isOpen: async () => false,
         isOpenToAnyClient: async () => false,
         isOpenRepository: () => false,
-        accessOfName: () => ({ isOpen: false, reason: 'private' }),
         accessOf: () => ({ isOpen: false, reason: 'private' }),
       },
       checkPull: () => ({ isServed: () => false, isPrivate: async () => true }),

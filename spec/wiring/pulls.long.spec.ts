@@ -140,7 +140,7 @@ reloads(
       ['namespaces', { stranger: 'failed', owner: 'peers' }],
       [true, { stranger: 'peers', owner: 'peers' }],
     ],
-    async observe(audience) {
+    async observe() {
       using lifetime = new DisposableStack()
       const image = await runPrivateImage(lifetime)
 
@@ -150,7 +150,7 @@ reloads(
       const pullIn = async (namespace: string) => {
         using _pod = b.schedule(image, namespace)
         const source = await b.pull(image, credentials)
-        if (source === 'peers' && audience === 'namespaces') await becomes(privatePulls, ++served)
+        if (source === 'peers') await becomes(privatePulls, ++served)
         return source
       }
       return { stranger: await pullIn('other'), owner: await pullIn('shop') }

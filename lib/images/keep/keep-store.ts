@@ -22,9 +22,7 @@ export interface KeepStoreOptions
 export function keepStore(options: KeepStoreOptions) {
   const { config, network, cluster, registryClient } = options
   const nameOf = (image: KeptImage) => byDigest(image, image.digest)
-  // Unlike `down`, that state opens no image through `public.duringOutage`.
-  const isOpen = (image: KeptImage) =>
-    network()?.imageAccess.images.accessOf(nameOf(image), 'obstructed').isOpen === true
+  const isOpen = (image: KeptImage) => network()?.imageAccess.images.accessOf(nameOf(image)).isOpen === true
   // No pod pulls into an image layout.
   const isPrivate = (image: KeptImage) => config().store.type === 'containerd' && !isOpen(image)
   const reader = () => network()?.store.reader()

@@ -161,8 +161,7 @@ export function prefetchCluster(
     holders: (registry, digest) =>
       counted(catalog.findHolders(registry, digest, membership.members().length).peers),
     offers: (registry, digest) => catalog.hasLocal(registry, digest),
-    // Unlike `down`, that state opens no image through `public.duringOutage`.
-    isPublic: (build) => imageAccess.images.accessOf(byDigest(build, build.digest), 'obstructed').isOpen,
+    isPublic: (build) => imageAccess.images.accessOf(byDigest(build, build.digest)).isOpen,
     isExcluded: ({ registry, repository }) => offerFilter(config()).excludes(registry, repository),
   }
 }

@@ -13,7 +13,7 @@ const probedName = { repository: absentRepository, tag: 'latest' }
 
 export interface AirGapsOptions {
   readonly client: Pick<RegistryClient, 'failsForContainerd'>
-  readonly unverified: Pick<UnverifiedRegistries, 'hasNeverResponded' | 'isUpForContainerd'>
+  readonly unverified: Pick<UnverifiedRegistries, 'hasNeverResponded'>
   readonly clock: Clock
 }
 
@@ -31,7 +31,7 @@ export class AirGaps {
   /** Never waits. It starts a probe in the background if the last result is old. */
   has(registry: string): boolean {
     const { client, unverified, clock } = this.#options
-    if (!unverified.hasNeverResponded(registry) || unverified.isUpForContainerd(registry)) return false
+    if (!unverified.hasNeverResponded(registry)) return false
     const last = this.#probes.get(registry)
     if (last !== undefined && clock.monotonicMs() - last.atMs < recheckMs) return last.hasFailed
     const probe = { atMs: clock.monotonicMs(), hasFailed: last?.hasFailed ?? false }

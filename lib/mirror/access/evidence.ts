@@ -3,7 +3,7 @@ import { evictOldest } from '../../base/core/bounded.ts'
 import { Changes } from '../../base/core/changes.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import type { Logger } from '../../base/core/ports.ts'
-import { isRegistryHost, isRepository, isTag } from '../../base/core/reference.ts'
+import { isRegistryHost } from '../../base/core/reference.ts'
 import type { StateFile } from '../../base/system/state-file.ts'
 import {
   type EvidenceDocument,
@@ -35,8 +35,6 @@ export class Evidence {
   readonly #displaced = new Map<string, AccessVerdict>()
   /** By `importKey`. */
   readonly #imports = new Map<string, ImportEvidence>()
-  /** An image that containerd has pulled from each registry that does not respond to Starling. */
-  readonly #bypassed = new Map<string, ManifestName>()
   readonly #registriesFile: StateFile<EvidenceDocument>
   readonly #imagesFile: StateFile<EvidenceDocument>
   /** Waits for the first listing of the store. */
@@ -54,11 +52,6 @@ export class Evidence {
       if (typeof name === 'string' && isRegistryHost(name)) this.#reached.add(name)
     for (const name of listOf(contacts?.withholding))
       if (typeof name === 'string' && isRegistryHost(name)) this.#withholding.add(name)
-    for (const row of listOf(contacts?.upForContainerd)) {
-      const [registry = '', repository = '', reference = ''] = listOf(row).map(String)
-      if (isRegistryHost(registry) && isRepository(repository) && (isTag(reference) || isDigest(reference)))
-        this.#bypassed.set(registry, { registry, repository, reference })
-    }
     const saved = await this.#imagesFile.load()
     for (const [key, proof, basis] of listOf(saved?.importedNames).map(listOf))
       if (typeof key === 'string')
@@ -106,28 +99,10 @@ export class Evidence {
     return true
   }
 
-  /** The registries that containerd has reached since Starling lost contact, each with an image to request again. */
-  get upForContainerd(): ReadonlyMap<string, ManifestName> {
-    return this.#bypassed
-  }
-
-  /** @param image undefined once the registry responds to Starling */
-  setUpForContainerd(registry: string, image: ManifestName | undefined): void {
-    if (this.#bypassed.has(registry) === (image !== undefined)) return
-    if (image === undefined) this.#bypassed.delete(registry)
-    else evictOldest(this.#bypassed.set(registry, image), maxRegistries)
-    this.#saveRegistries()
-  }
-
   #saveRegistries(): void {
     void this.#registriesFile.save(() => ({
       registries: [...this.#reached],
       withholding: [...this.#withholding],
-      upForContainerd: Array.from(this.#bypassed.values(), (one) => [
-        one.registry,
-        one.repository,
-        one.reference,
-      ]),
     }))
   }
 

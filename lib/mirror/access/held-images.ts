@@ -26,7 +26,7 @@ const maxVerdictAgeMs = 86_400_000
 const maxTracked = 8_192
 
 export interface HeldImagesOptions {
-  readonly images: Pick<OpenImages, 'verify' | 'pulled' | 'peers'>
+  readonly images: Pick<OpenImages, 'verify' | 'peers'>
   readonly endpoints: Pick<Endpoints, 'reviewAll'>
   readonly evidence: Evidence
   readonly grants: Grants
@@ -60,7 +60,6 @@ export class HeldImages {
   storeChanged(change: StoreChange): void {
     const { grants, images } = this.#options
     for (const image of grants.storeChanged(change)) {
-      if (!image.stored.kept && !grants.own(image).importProof) void images.pulled(image)
       // The registry may have recovered, and a pull during a pause for its rate limit has obtained no verdict.
       if (change.type === 'image-put' && !image.stored.kept) this.#paused.delete(image.registry)
       // The holders may leave before this image's turn.

@@ -1,13 +1,13 @@
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
-import { type ListPods, type PodSandbox, userIdOf } from '../../base/core/pods.ts'
+import { type ListPods, type PodFacts, type PodSandbox, userIdOf } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { within } from '../../base/system/within.ts'
 import type { LimitedPulls } from './limited-pulls.ts'
 import type { OpenImages } from './open-images.ts'
 import { blockedBy, type NamespaceDecision, noPod, type OutageProof } from './outage-decision.ts'
-import type { ImageAccess, ImageFacts } from './rules/image-access.ts'
+import type { ImageAccess } from './rules/image-access.ts'
 import { podsWithoutServerError } from './rules/pull-errors.ts'
 import {
   haveAllFailed,
@@ -32,6 +32,12 @@ export interface UseRecords {
 export interface NamespaceAccessOptions {
   readonly images: Pick<OpenImages, 'accessOf' | 'withdrawalOf'>
   readonly records: UseRecords
+  /** Whether `public.duringOutage` is true, so that a pull needs no record. */
+  readonly servesAnyPod: () => boolean
+  /** The builds that the cluster holds under a name. */
+  readonly held: (name: PulledName) => readonly Digest[]
+  /** The one that the cluster would serve if the image were public. Never rejects. */
+  readonly choose: (name: PulledName) => Promise<Digest | undefined>
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
   readonly silence: Pick<SilentRegistries, 'find' | 'isDown'>
@@ -55,11 +61,16 @@ export interface NamespaceAccessOptions {
 /** See `pullingPods`. With `isRefresh`, no pod waits, and `waiting` has the running pods that repeat the pull. */
 type Pullers = ReturnType<typeof pullingPods> & { readonly isRefresh?: true }
 
-const factsOf = (proof: OutageProof): Pick<ImageFacts, 'isOutageProven' | 'failsForContainerd'> =>
-  proof === 'confirmed' ? { failsForContainerd: true } : { isOutageProven: true }
+interface ChosenPull {
+  readonly proof: OutageProof | undefined
+  readonly waiting: readonly PodFacts[]
+  readonly isPull: boolean
+  /** Absent if any pod may get the build. */
+  readonly podRecords?: readonly boolean[]
+}
 
 /**
- * Gathers the facts for `public.duringOutage: namespaces`, and chooses the build. `imageAccess` decides. A request has
+ * Gathers the facts for `public.duringOutage`, and chooses the build. `imageAccess` decides. A request has
  * no `entry` if hosts.toml lists the mirror only once.
  */
 export class NamespaceAccess {
@@ -69,13 +80,14 @@ export class NamespaceAccess {
     this.#options = options
   }
 
-  /** Predicts a pull in an outage, by a pod like one that has run the image. Never waits. */
+  /** Predicts a pull in an outage, by a pod like one that has run the image, if it needs a record. Never waits. */
   inOutage(image: HeldImage): ImageAccess {
     const { images, records, listPods, hasNoEndpoint, hasNeverResponded } = this.#options
-    const forAny = images.accessOf(image, 'down')
+    const forAny = images.accessOf(image)
     // Without containerd's CA or proxy, Starling cannot confirm every kind of outage.
     if (forAny.isOpen || (forAny.reason === 'unverified' && !hasNeverResponded(image.registry))) return forAny
-    return images.accessOf(image, 'down', {
+    return images.accessOf(image, {
+      isDown: true,
       podRecords: listPods && [records.hasRun(image)],
       isOutageProven: hasNoEndpoint(image.registry),
       failsForContainerd: listPods !== undefined,
@@ -87,8 +99,9 @@ export class NamespaceAccess {
     const { log } = this.#options
     const decision = await this.decide(name, entry, { isPull: true })
     if (decision.state === 'served') {
+      const audience = decision.namespaces.length > 0 ? 'to its namespaces' : 'without authorization'
       const cause = decision.proof === 'refused' ? 'it was public' : 'its registry is down'
-      log.warn({ ...decision, ...name }, `a private image is served to its namespaces: ${cause}`)
+      log.warn({ ...decision, ...name }, `a private image is served ${audience}: ${cause}`)
     } else if ('pod' in decision)
       log.info({ ...decision, ...name }, 'a pod blocks a private image in an outage')
     return decision
@@ -103,9 +116,36 @@ export class NamespaceAccess {
     entry: MirrorEntry | undefined,
     { isPull = false } = {},
   ): Promise<NamespaceDecision> {
-    const { listPods, hasNoEndpoint } = this.#options
+    const { listPods, hasNoEndpoint, servesAnyPod } = this.#options
     if (entry === undefined && !hasNoEndpoint(name.registry)) return noPod
+    if (servesAnyPod()) return this.#decideForAnyPod(name, entry, isPull)
     return listPods ? this.#decideForPods(name, entry, isPull) : noPod
+  }
+
+  async #decideForAnyPod(
+    name: PulledName,
+    entry: MirrorEntry | undefined,
+    isPull: boolean,
+  ): Promise<NamespaceDecision> {
+    const [any] = this.#options.held(name)
+    if (any === undefined) return noPod
+    const { proof } = await this.#firstProof({ digest: any, ...name }, entry)
+    if (proof === undefined && entry === 'first') return { state: 'unproven' }
+    const digest = await this.#options.choose(name)
+    if (digest === undefined) return noPod
+    const { waiting } = proof ? { waiting: [] } : await this.#pods(name)
+    const decision = await this.#conclude({ digest, ...name }, { proof, waiting, isPull })
+    return decision.state === 'unproven' && waiting.length === 0 ? noPod : decision
+  }
+
+  /** The registry gets the first attempt of every pull, so a working one decides despite a declaration. */
+  async #firstProof(
+    image: HeldImage,
+    entry: MirrorEntry | undefined,
+  ): Promise<{ proof: OutageProof | undefined; listed: Pullers | undefined }> {
+    const listed = this.#options.isDeclared(image.registry) ? await this.#pods(image) : undefined
+    const applies = listed && (entry !== 'first' || haveAllFailed(listed.waiting, image))
+    return { proof: applies ? 'declared' : await this.#earlyProof(image, entry), listed }
   }
 
   /** The proofs that need no failure of containerd. */
@@ -131,17 +171,14 @@ export class NamespaceAccess {
     entry: MirrorEntry | undefined,
     isPull: boolean,
   ): Promise<NamespaceDecision> {
-    const { images, records, isDeclared, hasNoEndpoint, hasNeverResponded } = this.#options
+    const { images, records, hasNoEndpoint, hasNeverResponded } = this.#options
     const builds = records.buildsIn(name)
     const isNamed = (digest: Digest) =>
       digest === name.reference || records.taggedMs(name, digest) !== undefined
     const any = builds.find((digest) => isNamed(digest) && records.hasRun({ digest, ...name }))
     if (any === undefined) return noPod
 
-    // The registry gets the first attempt of every pull, so a working one decides despite a declaration.
-    const listed = isDeclared(name.registry) ? await this.#pods(name) : undefined
-    const applies = listed && (entry !== 'first' || haveAllFailed(listed.waiting, name))
-    let proof = applies ? 'declared' : await this.#earlyProof({ digest: any, ...name }, entry)
+    const { proof, listed } = await this.#firstProof({ digest: any, ...name }, entry)
     if (proof === undefined && entry === 'first') return { state: 'unproven' }
 
     const { naming, waiting, isRefresh } = listed ?? (await this.#pods(name))
@@ -162,7 +199,7 @@ export class NamespaceAccess {
     }
     // No container depends on a refresh, so it justifies no build that a namespace has not run.
     if (isRefresh && !users.every(({ ran }) => ran.includes(digest))) return noPod
-    const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build), 'obstructed').isOpen
+    const isPrivate = (build: Digest) => !images.accessOf(byDigest(name, build)).isOpen
     // A build that is public, or was until its withdrawal, shows no credentials for the repository.
     const showsAccess = (build: Digest) =>
       isPrivate(build) && images.withdrawalOf(byDigest(name, build)) === undefined
@@ -172,23 +209,38 @@ export class NamespaceAccess {
     const exceeded = users.find(({ wanted }) => this.#areOlder(name, wanted, digest))?.waiter
     if (exceeded !== undefined && isPrivate(digest)) return blockedBy('other-build', exceeded)
 
-    const image = { digest, ...name }
+    return this.#conclude({ digest, ...name }, { proof, waiting, isPull, podRecords })
+  }
+
+  /** Serves the build if a proof is known, or if one explains containerd's failure. */
+  async #conclude(image: HeldImage, pull: ChosenPull): Promise<NamespaceDecision> {
+    const { images, limits, listPods } = this.#options
+    const { waiting, isPull, podRecords } = pull
+    const { digest, ...name } = image
+    let { proof } = pull
     const isReported = (url: URL) => podsWithoutServerError(waiting, name, [url]) !== undefined
-    const urls = proof === undefined ? await this.#options.manifestUrls(image, isReported) : []
+    const needsStatus = proof === undefined && waiting.length > 0
+    const urls = needsStatus ? await this.#options.manifestUrls(image, isReported) : []
     const others = podsWithoutServerError(waiting, name, urls)
     if (others?.length === 0) proof = 'reported'
     proof ??= await this.#confirm(image, isPull)
-    // The namespaces that have run a public image needed no credentials for it, so a refusal of theirs ends nothing.
-    const isRefused = images.withdrawalOf(image) === 'refused'
-    if (proof === undefined) {
+    if (needsStatus && proof === undefined) {
       // A further secret of the pod may get a newer build of the tag. Each failure must count, also before the limit is known.
       const hasTriedAll = !isPull || isDigest(name.reference) || (await this.#options.hasTriedAll(name))
-      if (isRefused) proof = 'refused'
-      else if (await this.#options.limits.areLimited(waiting, name)) proof = 'limited'
+      // The namespaces that have run a public image needed no credentials for it, so a refusal of theirs ends nothing.
+      if (podRecords && images.withdrawalOf(image) === 'refused') proof = 'refused'
+      else if (await limits.areLimited(waiting, name)) proof = 'limited'
       if (proof !== undefined && !hasTriedAll) return { state: 'untried' }
     }
-    if (proof && images.accessOf(image, 'down', { podRecords, ...factsOf(proof) }).isOpen)
-      return { state: 'served', digest, proof, namespaces: [...new Set(waiting.map((pod) => pod.namespace))] }
+    // Outside a pod, a client may still reach a registry that has never responded, as `ctr --plain-http` does after the second entry.
+    const outage =
+      proof === 'confirmed'
+        ? { isDown: true, failsForContainerd: listPods !== undefined }
+        : { isOutageProven: true }
+    if (proof && images.accessOf(image, { podRecords, ...outage }).isOpen) {
+      const namespaces = podRecords ? [...new Set(waiting.map((pod) => pod.namespace))] : []
+      return { state: 'served', digest, proof, namespaces }
+    }
     return others?.[0] ? blockedBy('not-failing', others[0]) : { state: 'unproven' }
   }
 
@@ -220,7 +272,7 @@ export class NamespaceAccess {
     return within(listingMs, this.#listPullers(name)).catch((error: unknown) => {
       this.#options.log.warn(
         { error: describeError(error) },
-        "cannot list this node's pods, so a private image is not served",
+        "cannot list this node's pods, so a private image may not be served",
       )
       return { naming: [], waiting: [] }
     })

@@ -21,7 +21,7 @@ export type OutageProof =
   'confirmed' | 'reported' | 'limited' | 'page' | 'declared' | 'no-endpoint' | 'refused'
 
 /**
- * - `served`: the pull gets `digest`.
+ * - `served`: the pull gets `digest`. If any pod may, `namespaces` is empty.
  * - `unproven`: it would, if the registry were known to be down.
  * - `untried`: it will, once the kubelet has tried all of the pod's credentials.
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.

@@ -14,10 +14,7 @@ export interface RequestAccessOptions extends ManifestStore {
   readonly settings: () => AccessSettings
   /** The original repositories that a rewritten name may stand for. */
   readonly originalsOf: (registry: string, asked: string) => readonly string[]
-  readonly images: Pick<
-    OpenImages,
-    'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf' | 'accessOfName'
-  >
+  readonly images: Pick<OpenImages, 'isOpen' | 'isOpenToAnyClient' | 'isOpenRepository' | 'accessOf'>
   /** Called when a pull of an image that may be private begins. */
   readonly onPull?: (name: ManifestName) => void
   /** Whether a live node has imported the image under this repository, or this node is importing it. */
@@ -49,15 +46,11 @@ export class RequestAccess {
     return isListedPrivate(this.#options.settings(), name)
   }
 
-  /**
-   * Returns why a local client's request is declined, or undefined if it may be served.
-   * @param hasJustRefused the registry has just demanded credentials for the name, so it needs no new check for an outage
-   */
+  /** Returns why a local client's request is declined, or undefined if it may be served. */
   async refusal(
     registry: string,
     query: LookupQuery,
     builds?: ManifestName['builds'],
-    hasJustRefused = false,
   ): Promise<string | undefined> {
     const { target, head = false } = query
     if (!this.guards(registry)) return undefined
@@ -68,7 +61,7 @@ export class RequestAccess {
       return isPull && this.#isBlocked(registry, query)
         ? `${registry} blocks this image of ${name}`
         : undefined
-    if (await this.#isOpen(registry, query, builds, hasJustRefused)) return undefined
+    if (await this.#isOpen(registry, query, builds)) return undefined
     return asksFirst
       ? `${name} may be private, so ${registry} must authorize the pull`
       : `${name} is private, and the client presented no certificate`
@@ -83,12 +76,7 @@ export class RequestAccess {
     )
   }
 
-  async #isOpen(
-    registry: string,
-    query: LookupQuery,
-    builds: ManifestName['builds'],
-    hasJustRefused: boolean,
-  ): Promise<boolean> {
+  async #isOpen(registry: string, query: LookupQuery, builds: ManifestName['builds']): Promise<boolean> {
     const { images, settings, originalsOf, onPull } = this.#options
     const { target, head, entry } = query
     const { readsPrivate, usesPullRecords } = rightsOf(query)
@@ -98,8 +86,6 @@ export class RequestAccess {
       if (imageAccess(settings(), name).isOpen) return true
       if (head && entry !== 'second') onPull?.({ registry, repository, reference })
       if (!readsPrivate) return images.isOpenToAnyClient(name)
-      const awaitsOutage = hasJustRefused && settings().outageAudience === 'all'
-      if (awaitsOutage && !images.accessOfName(name).isOpen) return false
       return images.isOpen(name, !usesPullRecords)
     }
     const results = await Promise.all(originalsOf(registry, target.repository).map(isOpen))

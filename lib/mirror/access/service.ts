@@ -13,7 +13,7 @@ import type { BlobName } from '../../base/core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import { isReachable } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import type { Rng, Service } from '../../base/core/ports.ts'
+import type { Logger, Rng, Service } from '../../base/core/ports.ts'
 import { isRepository } from '../../base/core/reference.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import { shuffled } from '../../base/core/shuffled.ts'
@@ -43,7 +43,7 @@ const maxHoldersPerPull = 3
 const listedProbeIntervalMs = 60_000
 
 export interface ImageAccessOptions
-  extends Pick<OpenImagesOptions, 'clock' | 'log' | 'settings' | 'isDeclared'>,
+  extends Pick<OpenImagesOptions, 'clock' | 'settings' | 'isDeclared'>,
     Pick<RequestAccessOptions, 'originalsOf' | 'readLocal' | 'parentsOf'> {
   readonly client: OpenImagesOptions['client'] & EndpointsOptions['client'] & AirGapsOptions['client']
   readonly upstream: Pick<UpstreamReach, 'responds'>
@@ -53,6 +53,7 @@ export interface ImageAccessOptions
   readonly config: Pick<NodeConfig, 'dataDir'>
   readonly mirrors: () => MirrorSet
   readonly rng: Rng
+  readonly log: Logger
 }
 
 export interface ImageAccessService extends Service {

@@ -4,7 +4,7 @@ import type { Evidence } from './evidence.ts'
 import type { ManifestName } from './verdict.ts'
 
 const maxRegistries = 1_024
-/** A registry is reported for this long after the last affected image, unless containerd has reached it. */
+/** A registry is reported for this long after the last affected image. */
 const reportMs = 3_600_000
 const recheckMs = 60_000
 
@@ -18,8 +18,6 @@ interface UnverifiedEntry {
 export interface UnverifiedRegistry {
   readonly registry: string
   readonly problem: string | undefined
-  /** Containerd has completed a pull that the registry had to authorize, so the registry is not down. */
-  readonly isUpForContainerd: boolean
   /** See `UnverifiedRegistries.isAirGapped`. */
   readonly isAirGapped?: true
 }
@@ -35,19 +33,13 @@ export class UnverifiedRegistries {
     this.#evidence = evidence
   }
 
-  add(image: ManifestName, problem: string | undefined, wasPulled = false): void {
+  add(image: ManifestName, problem: string | undefined): void {
     const atMs = this.#clock.monotonicMs()
-    if (wasPulled) this.#evidence.setUpForContainerd(image.registry, image)
     this.#entries.set(image.registry, { image, problem, atMs, probedMs: atMs })
   }
 
   delete(registry: string): void {
     this.#entries.delete(registry)
-    this.#evidence.setUpForContainerd(registry, undefined)
-  }
-
-  isUpForContainerd(registry: string): boolean {
-    return this.#evidence.upForContainerd.has(registry)
   }
 
   hasNeverResponded(registry: string): boolean {
@@ -56,9 +48,7 @@ export class UnverifiedRegistries {
 
   /** Whether Starling has tried the registry, and no sign of it has ever been seen, as in an air gap that began before the installation. */
   isAirGapped(registry: string): boolean {
-    return (
-      this.#entries.has(registry) && this.hasNeverResponded(registry) && !this.isUpForContainerd(registry)
-    )
+    return this.#entries.has(registry) && this.hasNeverResponded(registry)
   }
 
   /** Sorted by name. */
@@ -67,7 +57,6 @@ export class UnverifiedRegistries {
       .map(({ image, problem }) => ({
         registry: image.registry,
         problem,
-        isUpForContainerd: this.isUpForContainerd(image.registry),
         ...(this.isAirGapped(image.registry) && { isAirGapped: true as const }),
       }))
       .sort((a, b) => (a.registry < b.registry ? -1 : 1))
@@ -83,12 +72,6 @@ export class UnverifiedRegistries {
 
   #current(): UnverifiedEntry[] {
     const sinceMs = this.#clock.monotonicMs() - reportMs
-    // These registries are persistent, and due for a request after a restart.
-    for (const [registry, image] of this.#evidence.upForContainerd)
-      if (!this.#entries.has(registry))
-        this.#entries.set(registry, { image, problem: undefined, atMs: sinceMs, probedMs: sinceMs })
-    return [...this.#entries.values()].filter(
-      ({ image, atMs }) => this.isUpForContainerd(image.registry) || atMs > sinceMs,
-    )
+    return [...this.#entries.values()].filter(({ atMs }) => atMs > sinceMs)
   }
 }

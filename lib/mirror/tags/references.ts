@@ -46,7 +46,7 @@ export interface TagServices {
   /** Decides who resolves a tag under `resolveTags: current`. */
   readonly resolver: TagResolver
   readonly pulls: TagPulls
-  readonly attempts: Pick<PullAttempts, 'observe' | 'downloads' | 'refusalOf'>
+  readonly attempts: Pick<PullAttempts, 'observe' | 'downloads'>
   readonly failures: FailureObserver
   readonly downloads?: Pick<DailyDownloads, 'observe' | 'isLeftToRegistry' | 'failed'>
   readonly pages?: Pick<RegistryPages, 'requested'>
@@ -64,7 +64,6 @@ export interface ReferencesOptions {
   readonly access: RequestAccess
   readonly tags: Pick<TagServices, 'builds' | 'namespaces' | 'pullFailed' | 'served'> & {
     readonly resolver: Pick<TagResolver, 'begin' | 'record'>
-    readonly attempts?: Pick<PullAttempts, 'refusalOf'>
   }
   readonly tagSource: Pick<TagSource, 'whyRegistry'>
   /** Tags that `starling spread` is resolving at the registry right now. */
@@ -202,10 +201,7 @@ export function createReferences(options: ReferencesOptions) {
   ): Promise<Miss | undefined> {
     const { target } = query
     const isLocalTag = target.kind === 'tag' && rightsOf(query).followsPullRules
-    const reference = target.kind === 'tag' ? target.tag : target.digest
-    const name = () => ({ registry, repository: pulledRepository(registry, target.repository), reference })
-    const hasJustRefused = query.head && query.entry && options.tags.attempts?.refusalOf(name())
-    const refusal = await access.refusal(registry, query, only, Boolean(hasJustRefused))
+    const refusal = await access.refusal(registry, query, only)
     if (refusal !== undefined) return miss(registry, 'private', refusal)
     if (!isLocalTag || !isBypassed(registry, target.repository, target.tag)) return undefined
     return miss(registry, 'upstream-decides', `starling spread is resolving this tag at ${registry}`)

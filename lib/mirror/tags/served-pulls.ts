@@ -10,12 +10,12 @@ import { nameOf } from './tag-pulls.ts'
 
 const maxPending = 1_024
 
-/** Why the cluster has resolved a name: by a namespace's record, because the registry has failed, or as it always would. */
+/** Why the cluster has resolved a name: by `public.duringOutage`, because the registry has failed, or as it always would. */
 export type ServedBy = 'record' | 'fallback' | 'rule'
 
 export interface ServedPullsOptions {
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'findHolders'>
-  readonly images: Pick<OpenImages, 'accessOf' | 'withdrawalOf'>
+  readonly images: Pick<OpenImages, 'withdrawalOf'>
   readonly health: Pick<RegistryHealth, 'resolved'>
 }
 
@@ -36,9 +36,7 @@ export class ServedPulls {
     if (!isInCluster(catalog, name.registry, digest)) return
     const image = byDigest(name, digest)
     // A working registry refuses a withdrawn image too, so its pull shows as little about the registry as that of a deleted tag.
-    const isPrivate =
-      images.withdrawalOf(image) === undefined &&
-      (by === 'record' || images.accessOf(image, 'down').reason === 'public-during-outage')
+    const isPrivate = by === 'record' && images.withdrawalOf(image) === undefined
     const counting = health.resolved(name, { isPrivate, isFallback: isPrivate || by !== 'rule' })
     const complete = () => void counting.then((count) => count?.())
     // The store reports no change for a pull of an image that the node has.

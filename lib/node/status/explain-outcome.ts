@@ -14,7 +14,7 @@ export interface Authorization {
    * The registry's response to an anonymous request. `downgraded`: it leads from HTTPS to HTTP. `not-requested`: the image is an
    * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
    * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
-   * `policy`: it blocks the image.
+   * `any-pod`: it is down, and `public.duringOutage` is true. `policy`: it blocks the image.
    */
   readonly response:
     | 'served'
@@ -22,6 +22,7 @@ export interface Authorization {
     | 'missing'
     | 'down'
     | 'namespaces'
+    | 'any-pod'
     | 'blocked'
     | 'policy'
     | 'waiting'
@@ -197,6 +198,10 @@ function authorizedPlan(
         ? { outcome: 'credentials-required', verdict, ...(fix && { fix }) }
         : plan
     }
+    case 'any-pod':
+      return plan.outcome === 'cluster'
+        ? { outcome: 'cluster', verdict: `${cause}, so ${plan.verdict} without its authorization` }
+        : plan
     case 'blocked':
       return {
         outcome: 'fails',

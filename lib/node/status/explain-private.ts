@@ -26,7 +26,7 @@ export function withAuthorization(
   if (reference === undefined || imageAccess === undefined || found.holders.length === 0) return found
   const { registry, repository, tag = 'latest', digest } = reference
   const name = { registry, repository, reference: digest ?? tag }
-  if (imageAccess.images.accessOfName(name, 'obstructed').isOpen) return found
+  if (imageAccess.images.accessOfName(name).isOpen) return found
   const condition = settings.current().config.access.mode === 'list' ? '' : ' unless the image is public'
   const held = found.digest !== null && isDigest(found.digest) ? { ...name, digest: found.digest } : undefined
   if (held !== undefined && imageAccess.images.responseAbout(held) === 'missing') {
@@ -65,6 +65,8 @@ const proofs: Readonly<Record<OutageProof, string>> = {
   refused: 'the image was public, and the registry now requires credentials',
 }
 
+const anyPod = 'any pod can pull it, because public.duringOutage is true'
+
 const noResponse: ImageProbe = {
   result: 'unknown',
   cause: 'down',
@@ -98,10 +100,6 @@ export async function explainPrivate(
   if (mode === 'credentials')
     await Promise.all([imageAccess.images.refresh(name), imageAccess.checks.recheckClosed(name)])
   const { isOpen, reason } = await imageAccess.images.decide(name)
-  if (isOpen && reason === 'public-during-outage') {
-    const text = `any pod can pull it: ${registry} is down, and public.duringOutage is set`
-    return stepOf('warning', 'mirrored', text)
-  }
   if (isOpen) {
     if (reason !== 'air-gapped') return undefined
     const text = `any pod can pull it: private is ${mode}, and ${registry} counts as air-gapped`
@@ -133,6 +131,8 @@ export async function explainPrivate(
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))
   const inOutage =
     held !== null && isDigest(held) ? tags.namespaces.inOutage({ ...name, digest: held }) : undefined
+  if (isAlone && inOutage?.reason === 'public-during-outage')
+    return result('warning', `${anyPod}: ${proofs['no-endpoint']}`, 'any-pod')
   if (isAlone && inOutage?.reason === 'namespaces')
     return result('warning', proofs['no-endpoint'], 'namespaces', `for other pods, ${publishingFix(name)}`)
   if (isAlone)
@@ -149,6 +149,8 @@ export async function explainPrivate(
   const waiting = await deciding
   const isDeclared = tags.declarations.has(registry)
   const isFailing = isDown || isLimited() || isDeclared || wasPublic || probe?.cause === 'down'
+  if (waiting?.state === 'served' && waiting.namespaces.length === 0)
+    return { ...result('warning', `${anyPod}: ${proofs[waiting.proof]}`, 'any-pod'), outage }
   if (waiting?.state === 'served') {
     const text = `the waiting pods of ${someOf(waiting.namespaces, 3)} get ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'namespaces'), outage }

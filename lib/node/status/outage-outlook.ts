@@ -186,7 +186,7 @@ function accessInOutage(
 ) {
   return hasSecondEntry(image, sources) || settings().hasNoUpstream?.(image.registry)
     ? namespaces.inOutage(image)
-    : images.accessOf(image, 'down')
+    : images.accessOf(image)
 }
 
 function isHeld(
@@ -235,7 +235,7 @@ function obstacleOf(
   const access =
     resolve === 'current' && chosen !== undefined
       ? accessInOutage({ digest: chosen, ...tagged }, network, sources)
-      : images.accessOfName(tagged, 'down')
+      : images.accessOfName(tagged)
   if (!access.isOpen) return 'tag-disputed'
   // The builds may differ only in their platform or their compression.
   return chosen === digest || machineTags.known(name).state !== 'disputed' ? undefined : 'tag-disputed'

@@ -48,8 +48,7 @@ export function remedyOf(
 
 /** The next step towards serving a private image, in an outage, to the namespaces that run it. */
 export function namespacesRemedy(config: NodeConfig, hasSecondEntry: boolean): string {
-  if (config.access.outageAudience !== 'namespaces')
-    return advice.set({ 'public.duringOutage': 'namespaces' })
+  if (config.access.outageAudience === 'none') return advice.set({ 'public.duringOutage': 'namespaces' })
   if (!hasSecondEntry) return advice.set({ resolveTags: 'current', manageHosts: true })
   return config.keepUsed === undefined ? advice.set({ 'keepUsed.enabled': true }) : 'run it in a pod'
 }

@@ -39,14 +39,13 @@ export function privateProblems(
   upstreams: readonly UpstreamView[] = [],
 ): Misconfiguration[] {
   if (network === undefined) return []
-  const { mode, listed: entries, outageAudience } = config.access
+  const { mode, listed: entries } = config.access
   const problems = settingMismatch(network.membership.members())
   const add = (reason: PrivateProblem['reason'], detail: string | undefined) => {
     if (detail !== undefined) problems.push(found(reason, detail))
   }
   for (const entry of entries) add('unmatched-entry', entryProblem(entry, entries, mirrors, network))
-  if (mode !== 'list' || outageAudience === 'all')
-    problems.push(...unverifiedProblems(network.imageAccess.unverified(), upstreams))
+  if (mode !== 'list') problems.push(...unverifiedProblems(network.imageAccess.unverified(), upstreams))
   return problems
 }
 
@@ -54,9 +53,9 @@ type Unverified = ReturnType<ImageAccessService['unverified']>
 
 /** No setting of Starling helps with a registry that is down for containerd too. */
 function unverifiedProblems(unverified: Unverified, upstreams: readonly UpstreamView[]): Misconfiguration[] {
-  const { down = [], others = [] } = Object.groupBy(unverified, ({ registry, isUpForContainerd }) => {
+  const { down = [], others = [] } = Object.groupBy(unverified, ({ registry }) => {
     const isDown = upstreams.some((view) => view.registry === registry && view.failsForContainerd)
-    return isDown && !isUpForContainerd ? 'down' : 'others'
+    return isDown ? 'down' : 'others'
   })
   const inOutage = down.map(({ registry, isAirGapped }) => {
     const finding = `cannot determine which images of ${registry} are public while it is down`
@@ -74,24 +73,21 @@ const airGapFix = (registry: string) =>
   `in an air gap, ${advice.publish(registry)}, which makes all its images public to every pod`
 
 function obstructedProblems(unverified: Unverified, upstreams: readonly UpstreamView[]): Misconfiguration[] {
-  const example = unverified.find(({ isUpForContainerd }) => isUpForContainerd) ?? unverified[0]
+  const [example] = unverified
   if (example === undefined) return []
   const names = someOf(unverified.map(({ registry }) => registry))
   const cause = example.problem === undefined ? '' : ` (${withoutProxyHint(example.problem)})`
-  const condition = example.isUpForContainerd
-    ? `containerd reaches ${example.registry}, so`
-    : 'unless this is an outage,'
   const finding = `cannot determine which images of ${names} are public${cause}, so pulls of them need the registry`
   const fix = obstructionAdvice(example.problem)
   // The finding outlasts an outage by up to a minute, and no proxy helps with a registry that responds to Starling.
-  const responds = ({ registry, isUpForContainerd }: Unverified[number]) =>
-    !isUpForContainerd && upstreams.some((view) => view.registry === registry && view.state === 'up')
+  const responds = ({ registry }: Unverified[number]) =>
+    upstreams.some((view) => view.registry === registry && view.state === 'up')
   if (fix === obstructionAdvice() && unverified.every(responds))
     return [
       found('unverified-registry', finding, 'wait for the next attempt, because the registry responds now'),
     ]
   const otherwise = example.isAirGapped ? `; ${airGapFix(example.registry)}` : ''
-  return [found('unverified-registry', finding, `${condition} ${fix}${otherwise}`)]
+  return [found('unverified-registry', finding, `unless this is an outage, ${fix}${otherwise}`)]
 }
 
 /**

@@ -34,7 +34,7 @@ function remedyFor({ pullable, reason, remedy }: Outlook, settings: BootSettings
   if (settings.boot === undefined) return archiveRemedy()
   // In an outage, a private image is served only to pods whose namespace has run it. The serving node cannot see a new node's pods, so
   // it cannot apply that rule to them.
-  if (reason === 'namespaces' || reason === 'private')
+  if (reason === 'namespaces' || reason === 'public-during-outage' || reason === 'private')
     return `add it to ${advice.key('public.repositories')}, or ${archiveRemedy()}`
   if (reason === 'incomplete') return copiesRemedy(settings)
   if (!pullable) return remedy ?? archiveRemedy()

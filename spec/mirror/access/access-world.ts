@@ -149,7 +149,6 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
       endpoints,
       catalog,
       evidence,
-      log,
       clock,
       client,
       settings,

@@ -169,18 +169,9 @@ describe('an anonymous request', () => {
     const probeImage = t.mock.fn(async (): Promise<ImageProbe> => given)
     const client = { hasResponded: () => false }
     const probes = new AccessProbes({ ...node, client, endpoints: { probeImage }, onResult() {} })
-    const probe = async (held = [image.digest]) => (await probes.probe(image, { held })).result
+    const probe = async (held = [image.digest]) => (await probes.verify(image, { held })).result
     return { ...node, state, probe, registry: probeImage.mock }
   }
-
-  it('stands for a minute if it has succeeded, and never otherwise', async (t) => {
-    const { probe, registry, state } = await setUp(t)
-    await Promise.all([probe(), probe()])
-    registry.mockImplementation(async () => withheld)
-    assert.deepEqual([await probe(), registry.callCount()], ['given', 1])
-    state.nowMs += 60_000
-    assert.deepEqual([await probe(), await probe(), registry.callCount()], ['refused', 'refused', 3])
-  })
 
   it('grants nothing if a refusal has arrived while it was running', async (t) => {
     const { probe, registry, state, evidence, own } = await setUp(t)

@@ -32,10 +32,13 @@ for (const mode of ['credentials', ['a.io']] as const)
   it(`with private: ${mode}, an outage opens nothing to a client without a certificate`, async () => {
     await using world = await startWorld(401, { duringOutage: true })
     world.state.private = mode
-    const { images, isOpen } = await world.start({ holds: ['app:1'] })
+    const { images } = await world.start({ holds: ['app:1'] })
     await world.run(1_000)
     world.later('reset')
-    assert.deepEqual([await isOpen(), await images.isOpenToAnyClient(nameOf('1'))], [true, false])
+    assert.deepEqual(
+      [await images.confirmOutage(image), await images.isOpenToAnyClient(nameOf('1'))],
+      [true, false],
+    )
   })
 
 it('one private build closes its repository, and makes a disputed tag depend on the build', async () => {

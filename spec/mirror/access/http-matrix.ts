@@ -165,7 +165,7 @@ export const furtherRules: readonly Rule[] = [
   [
     'that is public in an outage, during one',
     { keys: credentials({ duringOutage: true }), statuses: [401, 503] },
-    { secondEntry: resolutions, publicKey: [] },
+    { ...closed, secondEntry: resolutions },
   ],
   [
     'for its namespace, without an outage',

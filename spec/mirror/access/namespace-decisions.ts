@@ -76,13 +76,12 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     hasTriedAll: async () => situation.hasTriedAll === true,
     images: {
       withdrawalOf,
-      accessOf: (name, registryState, more) =>
+      accessOf: (name, more) =>
         name.digest === situation.publicBuild
           ? { isOpen: true, reason: 'public' }
           : imageAccess(configOf(mode).access, name, {
               hasNeverResponded: false,
               withdrawal: withdrawalOf(name),
-              registryState,
               ...more,
               ...facts,
             }),
@@ -96,6 +95,9 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
       taggedMs: (name, build) =>
         name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,
     },
+    servesAnyPod: () => mode === 'true',
+    held: () => [older, digest],
+    choose: async () => digest,
     newestOf: async (_, builds) =>
       tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
     silence: { find: async () => situation.silence, isDown: async () => isDown },

@@ -274,11 +274,6 @@ for (const [title, ...args] of [
   ],
   ['while the registry responds', [pod('shop')], { isDown: false }],
   ['if Starling has never reached the registry', [pod('shop')], { facts: { hasNeverResponded: true } }],
-  [
-    'if containerd has reached the registry since Starling lost contact',
-    [pod('shop')],
-    { facts: { isUpForContainerd: true } },
-  ],
   ["if Starling cannot read the registry's hosts", [pod('shop')], { facts: { hosts: 'unknown' } }],
   ['without the setting', [pod('shop')], { mode: 'false' }],
 ] satisfies [string, ...Parameters<typeof allows>][])

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { describe, it, type TestContext } from 'node:test'
+import { it, type TestContext } from 'node:test'
 import { hostId } from '../../../lib/adapters/upstream/host-response.ts'
 import type { OutageCheck } from '../../../lib/adapters/upstream/outage-check.ts'
 import type { ImageProbe } from '../../../lib/adapters/upstream/registry-client.ts'
@@ -22,7 +22,6 @@ import { image, manifestOf, refused, served, startGranting } from './granting-no
 
 const manifest = manifestOf(image)
 const host = { url: 'https://user:secret@a.io/v2' }
-const inOutage = { public: { imports: true, duringOutage: true } }
 const side = (digest = image.digest) => ({ digest, holders: 1 })
 const tags = {
   'a.io/team/app:1': { state: 'agreed', ...side() },
@@ -62,37 +61,6 @@ async function setUp(t: TestContext, given: GivenAccess = {}) {
   })
   return { ...parts, peer, script, endpoints, images }
 }
-
-describe('with public.duringOutage, a private image', () => {
-  const down = { result: 'unknown' } as const
-  for (const [title, probe, check, reports, isOpen] of [
-    ['opens if every node fails at the registry', down, 'down', [{ isRegistryDown: true }], true],
-    ['stays closed if the registry serves other names', down, 'up', [], false],
-    ['stays closed if the failure may be local', down, 'unclear', [], false],
-    ['stays closed if a peer reaches the registry', down, 'down', [{ isRegistryUp: true }], false],
-    ['stays closed under a rate limit', { ...down, cause: 'rate-limit' }, 'down', [], false],
-    ['stays closed if the registry refuses it', { result: 'refused' }, 'down', [], false],
-  ] as const)
-    it(title, async (t) => {
-      const { images, evidence, script } = await setUp(t, inOutage)
-      evidence.setVerdict(manifest, refused)
-      Object.assign(script, { probe, check, reports })
-      assert.equal(await images.isOpen(image), isOpen)
-    })
-
-  it('stays closed after containerd has pulled it from a registry that only Starling cannot reach', async (t) => {
-    const { images, evidence, script } = await setUp(t, inOutage)
-    evidence.setVerdict(manifest, refused)
-    script.check = 'unclear'
-    assert.equal(await images.isOpen(image), false)
-    await images.pulled(image)
-    script.check = 'down'
-    assert.equal(await images.isOpen(image), false)
-    assert.partialDeepStrictEqual(await images.report({ ...image, purpose: 'recheck' }), {
-      isRegistryUp: true,
-    })
-  })
-})
 
 for (const [check, isRegistryUp, isRegistryDown] of [
   ['up', true, false],
@@ -157,13 +125,13 @@ for (const [title, isForOtherNode, kinds] of [
     assert.deepEqual(own(), kinds)
   })
 
-it("a pull that only an outage has admitted does not use an earlier pull's grant", async (t) => {
-  const { images, peer, pull, own, evidence } = await setUp(t, inOutage)
+it("a pull that the mirror has declined does not use an earlier pull's grant", async (t) => {
+  const { images, peer, pull, own, evidence } = await setUp(t)
   peer.import()
   assert.ok(await images.isOpen(image))
   peer.leave()
   evidence.setVerdict(manifest, refused)
-  assert.ok(await images.isOpen(image))
+  assert.equal(await images.isOpen(image), false)
   pull()
   assert.deepEqual(own(), [])
 })

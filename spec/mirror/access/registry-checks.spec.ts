@@ -4,8 +4,6 @@ import assert from 'node:assert/strict'
 import { it, type TestContext } from 'node:test'
 import { hostId } from '../../../lib/adapters/upstream/host-response.ts'
 import type { ImageProbe } from '../../../lib/adapters/upstream/registry-client.ts'
-import { probeWaitMs } from '../../../lib/adapters/upstream/upstream-reach.ts'
-import { AccessProbes } from '../../../lib/mirror/access/access-probes.ts'
 import { encodeReport } from '../../../lib/mirror/access/messages.ts'
 import { checkPull } from '../../../lib/mirror/access/pull-checks.ts'
 import { dayMs } from '../../../lib/mirror/access/rules/latest-response.ts'
@@ -105,19 +103,4 @@ it('a pull borrows no private layers after an inconclusive response', async (t) 
   const endpoints = { probeImage: async () => ({ result: 'inconclusive' }) as const }
   const check = checkPull(image, { ...node, images, endpoints })
   assert.deepEqual([await check.isPrivate(), check.isServed()], [false, false])
-})
-
-it('a registry that has begun to respond cannot count as air-gapped while its probe is still running', async (t) => {
-  const { node } = await startGranting(t)
-  t.mock.timers.enable({ apis: ['setTimeout'] })
-  const probes = new AccessProbes({
-    ...node,
-    client: { hasResponded: () => true },
-    endpoints: { probeImage: () => new Promise(() => {}) },
-    onResult() {},
-  })
-  const probing = probes.probe(image, { held: [image.digest] })
-  t.mock.timers.tick(probeWaitMs)
-  assert.equal((await probing).result, 'unknown')
-  assert.equal(node.evidence.wasReached(image.registry), true)
 })

@@ -45,7 +45,6 @@ function accessWith(options: Partial<RequestAccessOptions> = {}, origin = {}) {
         reference === 'open' || (builds?.[0] ?? reference) === openBuild,
       isOpenToAnyClient: async () => false,
       isOpenRepository: () => false,
-      accessOfName: () => ({ isOpen: false, reason: 'private' }),
       accessOf: ({ digest }) => ({
         isOpen: digest === openBuild,
         reason: digest === blocked ? 'blocked' : 'public',
@@ -120,23 +119,6 @@ describe('a request', () => {
       [false, true],
     )
   })
-
-  for (const [title, hasJustRefused, duringOutage, isKnownOpen, isServed] of [
-    ['gets no outage exception just after a refusal', true, true, false, false],
-    ['gets an outage exception if the registry has not just refused it', false, true, false, true],
-    ["keeps its image's grant after a refusal", true, true, true, true],
-    ['is decided as usual after a refusal, if no outage opens images', true, false, false, true],
-  ] as const)
-    it(title, async () => {
-      const access = accessWith({
-        settings: () => resolvedAccess({ private: 'credentials', public: { duringOutage } }),
-        images: { isOpen: async () => true, accessOfName: () => ({ isOpen: isKnownOpen }) } as never,
-      })
-      assert.equal(
-        (await access.refusal(registry, query({}), undefined, hasJustRefused)) === undefined,
-        isServed,
-      )
-    })
 
   it('for a rewritten name is private unless all its originals are open', async () => {
     for (const [originals, isPrivate] of [
@@ -273,10 +255,10 @@ it('a repository that the registry serves anonymously is not private', () => {
 })
 
 it('a name confers the right to its blobs only once containerd has failed at a registry that has never responded', async () => {
-  const facts = { hasFailed: true as boolean | undefined, hasResponded: false, isUp: false, nowMs: 0 }
+  const facts = { hasFailed: true as boolean | undefined, hasResponded: false, nowMs: 0 }
   const airGaps = new AirGaps({
     client: { failsForContainerd: async () => facts.hasFailed },
-    unverified: { hasNeverResponded: () => !facts.hasResponded, isUpForContainerd: () => facts.isUp },
+    unverified: { hasNeverResponded: () => !facts.hasResponded },
     clock: { monotonicMs: () => facts.nowMs, wallMs: () => 0 },
   })
   const heldIn = [{ registry, repository, digest: build, isSource: false }]
@@ -289,6 +271,5 @@ it('a name confers the right to its blobs only once containerd has failed at a r
   }
   assert.deepEqual([isServed(), await after({ nowMs: 0 }), airGaps.revision], [false, true, 1])
   assert.equal(await after({ hasResponded: true }), false)
-  assert.equal(await after({ hasResponded: false, isUp: true }), false)
-  assert.equal(await after({ isUp: false, hasFailed: undefined }), false)
+  assert.equal(await after({ hasResponded: false, hasFailed: undefined }), false)
 })

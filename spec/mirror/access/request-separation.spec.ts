@@ -1,8 +1,6 @@
 // The result of a request about one name must not apply to another. separation.spec.ts has the lasting facts.
 
-import type { ImageProbe } from '../../../lib/adapters/upstream/registry-client.ts'
 import type { Digest } from '../../../lib/base/core/digest.ts'
-import { AccessProbes } from '../../../lib/mirror/access/access-probes.ts'
 import type { Endpoints } from '../../../lib/mirror/access/endpoints.ts'
 import { HeldImages } from '../../../lib/mirror/access/held-images.ts'
 import type { OpenImages } from '../../../lib/mirror/access/open-images.ts'
@@ -16,28 +14,6 @@ import { image, manifestOf, refused, served } from './granting-nodes.ts'
 import { isSame, ofManifest, ofRepository, ofTag, separates } from './separation.ts'
 
 const layer = fakeDigest('layer')
-
-for (const isFinished of [false, true])
-  separates(`a ${isFinished ? 'recent' : 'running'} anonymous request`, [...ofTag, 'digest'], ({ node }) => [
-    async (name) => {
-      const probeImage = async (
-        one: Partial<HeldImage>,
-        { held }: { held: readonly Digest[] },
-      ): Promise<ImageProbe> => ({
-        result: isSame({ ...one, digest: held[0] as Digest }, ...ofTag, 'digest') ? 'given' : 'refused',
-      })
-      const probes = new AccessProbes({
-        ...node,
-        client: { hasResponded: () => true },
-        endpoints: { probeImage },
-        onResult() {},
-      })
-      const first = probes.probe(image, { held: [image.digest] })
-      if (isFinished) await first
-      const [, { result }] = await Promise.all([first, probes.probe(name, { held: [name.digest] })])
-      return result === 'given'
-    },
-  ])
 
 separates('a running check for an outage', ofTag, ({ node }) => [
   async (name) => {

@@ -8,7 +8,6 @@ import { AirGaps } from '../../../lib/mirror/access/air-gaps.ts'
 import { Endpoints } from '../../../lib/mirror/access/endpoints.ts'
 import { LimitedUsers } from '../../../lib/mirror/access/limited-users.ts'
 import { OpenImages, type OpenImagesOptions } from '../../../lib/mirror/access/open-images.ts'
-import { UnverifiedRegistries } from '../../../lib/mirror/access/unverified-registries.ts'
 import { WithdrawalChecks } from '../../../lib/mirror/access/withdrawal-checks.ts'
 import { Withdrawals } from '../../../lib/mirror/access/withdrawals.ts'
 import { fakeCatalog, recordingLog } from '../../support/fake-cluster.ts'
@@ -94,16 +93,10 @@ separates("a registry's first response", ['registry'], ({ node: { evidence } }) 
   return [({ registry }) => evidence.wasReached(registry)]
 })
 
-separates("containerd's contact with an unverified registry", ['registry'], ({ node }) => {
-  const unverified = new UnverifiedRegistries(node.clock, node.evidence)
-  unverified.add(image, undefined, true)
-  return [({ registry }) => unverified.isUpForContainerd(registry)]
-})
-
 separates("containerd's failure at a registry", ['registry'], ({ node: { clock } }) => {
   const airGaps = new AirGaps({
     client: { failsForContainerd: async (name) => isSame(name, 'registry') },
-    unverified: { hasNeverResponded: () => true, isUpForContainerd: () => false },
+    unverified: { hasNeverResponded: () => true },
     clock,
   })
   return [({ registry }) => Promise.resolve(airGaps.has(registry)).then(() => airGaps.has(registry))]

@@ -15,7 +15,7 @@ it('counts a pull once its image is stored, and no failed attempt', async () => 
   let count = 0
   const pulls = new ServedPulls({
     catalog: { ...fakeCatalog({ registries: [name.registry] }), hasLocal: () => true },
-    images: { accessOf: () => ({ isOpen: true, reason: 'public' }), withdrawalOf: () => undefined },
+    images: { withdrawalOf: () => undefined },
     health: { resolved: async () => () => count++ },
   })
   const resolve = () => pulls.resolved(name, build, 'record')
@@ -38,7 +38,7 @@ for (const withdrawal of [undefined, 'refused'] as const)
     const reported: object[] = []
     const pulls = new ServedPulls({
       catalog: { ...fakeCatalog({ registries: [name.registry] }), hasLocal: () => true },
-      images: { accessOf: () => ({ isOpen: false, reason: 'private' }), withdrawalOf: () => withdrawal },
+      images: { withdrawalOf: () => withdrawal },
       health: { resolved: async (_, pull) => void reported.push(pull) },
     })
     pulls.resolved(name, build, 'record')

@@ -50,7 +50,7 @@ describe('misconfiguration of private images', () => {
       membership: { members: () => [] },
       catalog: fakeCatalog({ registries: [] }),
       imageAccess: {
-        unverified: () => [{ registry, problem: 'refused', isUpForContainerd: false }],
+        unverified: () => [{ registry, problem: 'refused' }],
         neverResponded: () => false,
       },
     }

@@ -15,12 +15,6 @@ export interface RepositoryName {
 export const importProofs = ['confirmed', 'built', 'presumed'] as const
 export type ImportProof = (typeof importProofs)[number]
 
-/**
- * Why the registry gives no verdict on an image now. `down` is an outage for every client, whereas `obstructed` may concern only
- * Starling or this node.
- */
-export type RegistryState = 'down' | 'rate-limit' | 'obstructed'
-
 /** The known facts about one manifest under one repository. An absent fact never opens an image. */
 export interface ImageFacts {
   readonly importProof?: ImportProof | undefined
@@ -33,16 +27,14 @@ export interface ImageFacts {
   /** Containerd has no host for the registry, or Starling cannot read the hosts. */
   readonly hosts?: 'none' | 'unknown' | undefined
   readonly hasNeverResponded?: boolean
-  /** Containerd has completed a pull from the registry since Starling lost contact. */
-  readonly isUpForContainerd?: boolean
   /** For each pod that may be pulling: whether its namespace has run the repository with the same pull secrets. */
   readonly podRecords?: readonly boolean[] | undefined
   /** Containerd fails at the registry even without credentials. It matters only if the registry has never responded to Starling. */
   readonly failsForContainerd?: boolean
   /** Containerd's own result or an operator establishes that the registry does not serve the pull, so Starling's view of the registry does not matter. */
   readonly isOutageProven?: boolean
-  /** Absent if the registry has responded, or was not queried for this decision. */
-  readonly registryState?: RegistryState | undefined
+  /** Starling's own requests fail, on this node and its peers. */
+  readonly isDown?: boolean
 }
 
 export type ImageReason =
@@ -60,7 +52,7 @@ export type ImageReason =
   | 'hosts-unknown'
 
 export interface ImageAccess {
-  /** Any pod may pull the image, or with the reason `namespaces` the clients in the facts. Otherwise the registry must authorize the pull. */
+  /** Any pod may pull the image, or with the reason `namespaces` the pods in the facts. Otherwise the registry must authorize the pull. */
   readonly isOpen: boolean
   readonly reason: ImageReason
 }
@@ -72,7 +64,7 @@ export function isGuarded(settings: AccessSettings, registry: string): boolean {
   return listed.some((name) => `${name}/`.startsWith(`${registry}/`))
 }
 
-const open = (reason: ImageReason, isOpen = true): ImageAccess => ({ isOpen, reason })
+const open = (reason: ImageReason): ImageAccess => ({ isOpen: true, reason })
 const closed = (reason: ImageReason): ImageAccess => ({ isOpen: false, reason })
 
 /** Decides whether an image may be pulled. Without facts, the result holds for every image of the repository, and for any pod. */
@@ -83,23 +75,18 @@ export function imageAccess(
 ): ImageAccess {
   const access = forAnyPod(settings, name, facts)
   if (access.isOpen || access.reason === 'blocked' || !isOutage(facts)) return access
-  return forKnownClients(settings, facts) ?? access
-}
-
-/** The clients that may have a private image while its registry cannot authorize them. */
-function forKnownClients(
-  { outageAudience }: AccessSettings,
-  { podRecords = [] }: ImageFacts,
-): ImageAccess | undefined {
+  const { podRecords = [] } = facts
+  if (settings.outageAudience === 'all' && access.reason !== 'import-not-shared')
+    return open('public-during-outage')
   const isRun = podRecords.length > 0 && podRecords.every(Boolean)
-  return outageAudience === 'namespaces' && isRun ? open('namespaces') : undefined
+  return settings.outageAudience === 'namespaces' && isRun ? open('namespaces') : access
 }
 
 /** A registry that only Starling cannot reach may have refused the pod's secret. */
 function isOutage(facts: ImageFacts): boolean {
-  const { registryState, hosts, hasNeverResponded = true, failsForContainerd, isUpForContainerd } = facts
-  const isDown = registryState === 'down' && hosts === undefined && !isUpForContainerd
-  return facts.isOutageProven === true || (isDown && (!hasNeverResponded || failsForContainerd === true))
+  const { isDown, hosts, hasNeverResponded = true, failsForContainerd } = facts
+  if (facts.isOutageProven) return true
+  return isDown === true && hosts === undefined && (!hasNeverResponded || failsForContainerd === true)
 }
 
 function forAnyPod(
@@ -107,23 +94,21 @@ function forAnyPod(
   { registry, repository }: RepositoryName,
   facts: ImageFacts,
 ): ImageAccess {
-  const { mode, listed, publicRepositories, sharesImports, outageAudience } = settings
+  const { mode, listed, publicRepositories, sharesImports } = settings
   const isDeclared = isUnderPrefix(publicRepositories, registry, repository)
   if (mode === 'list') {
     if (isDeclared || !isUnderPrefix(listed, registry, repository)) return open('unrestricted')
-    return outageAudience === 'all' ? duringOutage(facts) : closed('private')
+    return closed('private')
   }
   if (!isGuarded(settings, registry)) return open('unrestricted')
   if (isDeclared) return open('public-repository')
   const isImport = facts.importProof === 'confirmed' || facts.importProof === 'built'
   if (isImport && sharesImports) return open('public-import')
   if (facts.withdrawal === 'blocked') return closed('blocked')
-  if (facts.withdrawal === 'refused')
-    return outageAudience === 'all' ? duringOutage(facts) : closed('private')
+  if (facts.withdrawal === 'refused') return closed('private')
   const isAirGap = facts.hosts === 'none' && settings.hasWithheld?.(registry) !== true
   const proven = byGrant(facts, isAirGap, sharesImports)
   if (proven !== undefined) return proven
-  if (facts.verdict !== undefined && outageAudience === 'all') return duringOutage(facts)
   if (facts.importProof !== undefined && !sharesImports) return closed('import-not-shared')
   return closed(facts.verdict === undefined ? 'unverified' : 'private')
 }
@@ -142,17 +127,4 @@ function byGrant(facts: ImageFacts, isAirGap: boolean, sharesImports: boolean): 
 
 function isAirGappedImport({ importProof, verdict, hasNeverResponded = false }: ImageFacts): boolean {
   return importProof !== undefined && verdict === undefined && hasNeverResponded
-}
-
-function duringOutage({
-  hosts,
-  verdict,
-  withdrawal,
-  isUpForContainerd,
-  registryState,
-}: ImageFacts): ImageAccess {
-  if (hosts === 'unknown') return closed('hosts-unknown')
-  // A verdict shows that Starling could reach the registry since the image appeared.
-  if ((verdict ?? withdrawal) === undefined || isUpForContainerd) return closed('unverified')
-  return open('public-during-outage', registryState === 'down')
 }

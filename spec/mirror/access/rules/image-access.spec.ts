@@ -19,7 +19,7 @@ const except = (settings: GivenAccess, exceptions: Partial<GivenAccess['public']
 
 const served = { verdict: { isPublic: true, isVerified: true } }
 const refused = { verdict: { isPublic: false, isVerified: true } }
-const down = { registryState: 'down' } as const
+const down = { isDown: true, hasNeverResponded: false } as const
 const offlineImport = { importProof: 'presumed', hasNeverResponded: true } as const
 const ownPods = { ...refused, ...down, hasNeverResponded: false, podRecords: [true, true] }
 
@@ -79,16 +79,15 @@ table('with public.imports', except(credentials, { imports: true }), [
 for (const [mode, settings] of Object.entries({ list, credentials }))
   table(`with public.duringOutage in the mode ${mode}`, except(settings, { duringOutage: true }), [
     [{ ...refused, ...down }, 'open', 'public-during-outage'],
-    [{ ...refused, registryState: 'obstructed' }, 'closed', 'public-during-outage'],
-    [{ ...refused, registryState: 'rate-limit' }, 'closed', 'public-during-outage'],
-    [{ ...refused, ...down, isUpForContainerd: true }, 'closed', 'unverified'],
-    [{ ...refused, ...down, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
-    [{ ...down, importProof: 'confirmed' }, 'closed', mode === 'list' ? 'unverified' : 'import-not-shared'],
+    [refused, 'closed', 'private'],
+    [{ ...refused, ...down, hosts: 'unknown' }, 'closed', mode === 'list' ? 'private' : 'hosts-unknown'],
+    [{ ...refused, ...down, hasNeverResponded: true }, 'closed', 'private'],
   ])
 
 table('a withdrawn one with public.duringOutage', except(credentials, { duringOutage: true }), [
   [{ ...down, wasServed: true, withdrawal: 'refused' }, 'open', 'public-during-outage'],
-  [{ wasServed: true, withdrawal: 'refused' }, 'closed', 'public-during-outage'],
+  [{ wasServed: true, withdrawal: 'refused' }, 'closed', 'private'],
+  [{ ...down, importProof: 'confirmed' }, 'closed', 'import-not-shared'],
   [{ ...down, ...refused, withdrawal: 'blocked' }, 'closed', 'blocked'],
 ])
 
@@ -97,11 +96,9 @@ table('with public.duringOutage: namespaces', except(credentials, { duringOutage
   [{ ...ownPods, wasServed: true }, 'open', 'public'],
   [{ ...ownPods, podRecords: [] }, 'closed', 'private'],
   [{ ...ownPods, podRecords: [true, false] }, 'closed', 'private'],
-  [{ ...ownPods, registryState: 'obstructed' }, 'closed', 'private'],
-  [{ ...ownPods, registryState: 'rate-limit' }, 'closed', 'private'],
+  [{ ...ownPods, isDown: false }, 'closed', 'private'],
   [{ ...ownPods, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
-  [{ ...ownPods, isUpForContainerd: true }, 'closed', 'private'],
-  [{ ...refused, ...down, podRecords: [true] }, 'closed', 'private'],
+  [{ ...refused, isDown: true, podRecords: [true] }, 'closed', 'private'],
 ])
 
 it('a list covers only complete registry names and path components', () => {
