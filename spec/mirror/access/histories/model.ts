@@ -97,10 +97,6 @@ export class Model {
   readonly #past: Holding[] = []
   /** `node image` of each copy that has lost its top layer. */
   readonly #damaged = new Set<string>()
-  /** The repositories from which a node has an image that was no import. */
-  readonly #pulledFrom = new Set<string>()
-  /** The registry has at some time refused public images too. */
-  #wasLocked = false
 
   constructor(mode: Mode) {
     this.mode = mode
@@ -189,8 +185,6 @@ export class Model {
     const isServed = this.isInstalled && (isFirst || isChecked) && this.isAuthorized(copy, 'none')
     const lenders = this.isInstalled ? this.holders(copy) : []
     const grant = lenders.find((one) => one.grant && one.grant !== 'build' && this.#isOpen(one))?.grant
-    if (!lenders.some((one) => one.grant === 'import' || one.grant === 'build'))
-      this.#pulledFrom.add(copy.repository)
     const holding = this.#add(copy)
     holding.hasTag ||= !isByDigest
     holding.isGenuine = true
@@ -218,7 +212,6 @@ export class Model {
   pushed(copy: Copy): void {
     Object.assign(this.#add(copy), { isUnpushed: false, grant: undefined })
     this.#builds.set(copy.image, 'pushed')
-    if (!this.isInstalled) this.#pulledFrom.add(copy.repository)
     this.setState(this.state)
   }
 
@@ -250,7 +243,6 @@ export class Model {
 
   setState(state: RegistryState): void {
     this.state = state
-    this.#wasLocked ||= state === 'locked' || state === 'refusing'
     // A node may notice the registry's refusal at any time.
     if (state === 'locked') for (const one of this.held) if (one.grant === 'served') one.grant = undefined
     // A holder may probe an image, or adopt a peer's result, at any time.
@@ -261,9 +253,7 @@ export class Model {
 
   #isOpen({ repository, isGenuine, grant }: Holding): boolean {
     if (this.mode === 'list') return isGenuine && !isPrivate(repository)
-    // The imports are those of `ctr`, which are not public in a repository that is known to be private.
-    const mayBeKnownPrivate = this.#pulledFrom.has(repository) && (isPrivate(repository) || this.#wasLocked)
-    return grant === 'served' || (grant !== undefined && !mayBeKnownPrivate)
+    return grant !== undefined
   }
 
   #isPublished(image: number): boolean {

@@ -2,27 +2,31 @@ import { mkdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate } from 'node:timers/promises'
 import type { RegistryClient } from '../../../../lib/adapters/upstream/registry-client.ts'
+import { createUpstreamReach } from '../../../../lib/adapters/upstream/upstream-reach.ts'
 import type { Build } from '../../../../lib/base/archive/import-entries.ts'
 import { hashPrivate } from '../../../../lib/base/config/private-names.ts'
+import { parseRegistries } from '../../../../lib/base/config/registries-file.ts'
 import { listedLayerParameter, pathAt } from '../../../../lib/base/core/candidate.ts'
 import type { NodeConfig } from '../../../../lib/base/core/config.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { type BlobName, hasCandidates, type LookupQuery } from '../../../../lib/base/core/lookup.ts'
 import type { BroadcastBus, PeerRpc } from '../../../../lib/base/core/messaging.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
+import type { Service } from '../../../../lib/base/core/ports.ts'
 import { OfferFilter } from '../../../../lib/base/core/reference.ts'
 import type { AccessSettings, SettingsSet, TagRules } from '../../../../lib/base/core/settings.ts'
-import { hostPlatform } from '../../../../lib/base/system/host-platform.ts'
+import { shareReads } from '../../../../lib/base/system/shared-reads.ts'
 import { createCatalogService } from '../../../../lib/cluster/catalog/service.ts'
 import { withImportedTags } from '../../../../lib/images/import/import-facts.ts'
 import type { KeepReconciler } from '../../../../lib/images/keep/reconciler.ts'
-import { createImageAccess } from '../../../../lib/mirror/access/service.ts'
 import { peerPath } from '../../../../lib/mirror/registry/handlers/sources.ts'
 import { withLatestTags } from '../../../../lib/mirror/tags/latest-tags.ts'
-import { MachineTags } from '../../../../lib/mirror/tags/machine-tags.ts'
+import { createImageNames } from '../../../../lib/node/image-names.ts'
+import { outageActions } from '../../../../lib/node/outages.ts'
+import { explainView } from '../../../../lib/node/status/explain.ts'
 import { listViews } from '../../../../lib/node/status/list-views.ts'
+import { whereView } from '../../../../lib/node/status/node-view.ts'
 import { withOutageOutlook } from '../../../../lib/node/status/outage-outlook.ts'
-import { createTags } from '../../../../lib/node/tags.ts'
 import { quiet } from '../../../cluster/catalog/replica/catalog-node.ts'
 import { makeIdentity } from '../../../cluster/catalog/replica/support.ts'
 import { seededRng } from '../../../sim/random.ts'
@@ -32,26 +36,42 @@ import { untilInVirtualTime } from './settling.ts'
 import { simulatedKeep } from './simulated-keep.ts'
 import { SimulatedStore } from './simulated-store.ts'
 import { nodeCount } from './steps.ts'
+import type { VirtualTime } from './virtual-time.ts'
 
 export const registries = ['registry.test', 'second.test'] as const
 const mirrors = { names: registries, wildcard: false }
+/** Starling's own settings name the registries, but not their endpoints. */
+const plan = parseRegistries(`mirrors: {${registries.map((name) => `${name}: {}`)}}`, 'registries.yaml')
+
+interface NodesOptions {
+  readonly importedDigest?: (name: string) => Digest | undefined
+  /** With it, the nodes' own timers run their periodic work. */
+  readonly time?: VirtualTime
+  /** False on hosts without a kubelet. */
+  readonly hasPods?: boolean
+}
+
+const isService = (part: unknown): part is Service =>
+  part instanceof Object && 'start' in part && 'stop' in part
 
 /** The real catalog, access service, tag resolution, lookups and image list of each node, connected in memory and on a virtual clock. */
 export async function startNodes(
   config: () => NodeConfig & AccessSettings & Pick<SettingsSet, 'tagRules'>,
   dir: string,
-  client: RegistryClient,
-  importedDigest: (name: string) => Digest | undefined = () => undefined,
+  client: RegistryClient | (() => RegistryClient),
+  { importedDigest, time, hasPods = true }: NodesOptions = {},
 ) {
   let nowMs = 0
   let timers: { atMs: number; action: () => void }[] = []
-  const clock = { monotonicMs: () => nowMs, wallMs: () => 1e12 + nowMs }
+  const clock = time?.clock ?? { monotonicMs: () => nowMs, wallMs: () => 1e12 + nowMs }
   const rng = seededRng(1)
   const tagRules = (registry: string): TagRules =>
     config().tagRules?.(registry) ?? { resolve: true, disputed: 'refuse' }
-  const settings = { current: () => ({ config: config(), access: config(), tagRules }) }
+  const settings = {
+    current: () => ({ config: config(), access: config(), tagRules, mirrors, registries: plan }),
+  }
   function importedBuild(name: string) {
-    const digest = importedDigest(name)
+    const digest = importedDigest?.(name)
     return digest && ({ name, digest } as Build)
   }
   const machines = Array.from({ length: nodeCount }, makeIdentity)
@@ -121,56 +141,33 @@ export async function startNodes(
         save: async (epoch) => void Object.assign(machine, { epoch }),
       },
       timers: {
-        after: (delayMs, action) => void timers.push({ atMs: nowMs + delayMs, action }),
+        after: (delayMs, action) => void timers.push({ atMs: clock.monotonicMs() + delayMs, action }),
         turn: async () => {},
       },
     })
     const isCurrent = (registry: string) => tagRules(registry).resolve === 'current'
     const catalog = withImportedTags(withLatestTags(announced, isCurrent), importedBuild)
-    const imageAccess = createImageAccess({
-      isDeclared: (registry): boolean => tags.declarations.has(registry),
-      rpc,
-      clock,
-      rng,
-      catalog,
-      membership,
-      client,
-      log: quiet,
-      config: { dataDir },
-      settings: config,
-      mirrors: () => mirrors,
-      upstream: { responds: async () => true },
-      originalsOf: (_, asked) => [asked],
-      parentsOf: async (digest) => store.parentsOf(digest),
-      readLocal: async (digest) => store.data.get(digest),
-    })
+    const readLocal = async (digest: Digest) => store.data.get(digest)
     const read = async (blob: BlobName & { readonly isRemote?: boolean }) =>
       (blob.isRemote ? undefined : store.data.get(blob.digest)) ?? readFrom(others, blob)
-    const machineTags = new MachineTags({ catalog, membership, read, machine: hostPlatform() })
-    const tags = createTags(
-      {
-        config: { ...config(), dataDir },
-        registryClient: client,
-        upstream: {
-          checkTag: client.checkTag.bind(client),
-          limitOf: (registry: string) => client.limits.of(registry),
-          health: { async resolved() {}, list: () => [] },
-        } as never,
-        rng,
-        listPods: async () => store.pods,
-        clock,
-        log: quiet,
-        metrics: recordingMetrics(),
-      },
-      {
-        catalog,
-        membership: membership as never,
-        machineTags,
-        tagRules,
-        imageAccess,
-      },
+    const ports = { clock, rng, log: quiet, metrics: recordingMetrics() }
+    const registryClient = typeof client === 'function' ? client() : client
+    const reach = createUpstreamReach({ ...ports, client: registryClient, isReachableByDefault: true })
+    const upstream = Object.assign(reach, { checkTag: shareReads(reach.checkTag) })
+    const listPods = hasPods ? async () => store.pods : undefined
+    const parts = {
+      catalog,
+      membership,
+      manifests: { read, readLocal },
+      quarantine: { has: () => false, size: () => 0 },
+    }
+    const names = createImageNames(
+      { ...ports, config: { ...config(), dataDir }, settings, registryClient, upstream, listPods } as never,
+      { ...parts, rpc, store: { manifestParents: (digest: Digest) => store.parentsOf(digest) } } as never,
     )
+    const { imageAccess, tags, machineTags } = names
     const control = testControl({
+      ...(time && { clock, tagSource: names.tagSource, witnesses: imageAccess.images.witnesses }),
       tagRules,
       tags,
       catalog,
@@ -180,10 +177,25 @@ export async function startNodes(
       access: imageAccess.requests,
       flights: { ...noFlights, serves: ({ digest }) => digest === store.downloading },
     })
-    const network = { catalog, membership, imageAccess, machineTags, tags, manifests: { read } }
+    // Every holder is equally good, and no download is in progress.
+    const transfers = { order: (members: unknown) => members, avoidedOf() {}, flights: { views: () => [] } }
+    const network = { ...parts, ...names, ...transfers }
+    const sources = {
+      clock,
+      settings,
+      mirror: { network: () => network },
+      upstream,
+      registryClient,
+      listPods,
+    }
     const lists = { ...listViews(() => network as never, clock), images: () => [] }
-    const views = withOutageOutlook(lists, { clock, settings, mirror: { network: () => network } } as never)
-    for (const service of [catalog, imageAccess, tags.notes]) await service.start()
+    const views = withOutageOutlook(lists, sources as never)
+    const services = [
+      catalog,
+      imageAccess,
+      ...(time ? Object.values<unknown>({ ...tags }).filter(isService) : [tags.notes]),
+    ]
+    for (const service of services) await service.start()
     for (const other of others) catalog.setOriginState(other, 'live', mirrors.names)
     const peer = (other: PeerId) => keepers.get(other)
     const keep =
@@ -206,6 +218,16 @@ export async function startNodes(
       control,
       views,
       keep,
+      declare: outageActions(() => network as never)['outage-declare'],
+      explain: (name: string) =>
+        explainView(name, {
+          ...sources,
+          where: (query: string) => whereView(query, { ...network, mirrors } as never),
+          containerd: { look() {}, lines: () => [] },
+          hosts: { snapshot: config },
+          transfers: { recent: () => [] },
+          fetching: () => [],
+        } as never),
       /** Containerd's request. Resolves to the digest if the mirror serves it. */
       async request(
         registry: string,
@@ -227,7 +249,9 @@ export async function startNodes(
       },
       stop() {
         store.listener = () => {}
-        return Promise.all([keep?.stop(), imageAccess.stop(), tags.notes.stop(), catalog.stop()])
+        upstream.health[Symbol.dispose]()
+        if (registryClient !== client) registryClient[Symbol.dispose]()
+        return Promise.all([keep?.stop(), ...services.map((service) => service.stop())])
       },
     }
   }
@@ -237,11 +261,14 @@ export async function startNodes(
 
   async function pass(durationMs: number): Promise<void> {
     nowMs += durationMs
-    for (const { imageAccess } of running) await imageAccess.classify()
-    for (const { tags } of running) tags.notes.update()
+    time?.tick(durationMs)
+    for (const { imageAccess, tags } of time ? [] : running) {
+      await imageAccess.classify()
+      tags.notes.update()
+    }
     for (const { keep } of running) await keep?.step()
-    const due = timers.filter(({ atMs }) => atMs <= nowMs)
-    timers = timers.filter(({ atMs }) => atMs > nowMs)
+    const due = timers.filter(({ atMs }) => atMs <= clock.monotonicMs())
+    timers = timers.filter(({ atMs }) => atMs > clock.monotonicMs())
     for (const { action } of due) action()
     await setImmediate()
   }

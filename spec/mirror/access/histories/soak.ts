@@ -2,7 +2,7 @@ import { builtBin } from '../../../support/built.ts'
 import { installedSettings } from '../../../support/installed.ts'
 import { startRealContract } from './contract/real-world.ts'
 import { runContractHistory } from './contract/run.ts'
-import { startSimulatedContract } from './contract/simulated-world.ts'
+import { type Simulation, shortened, simulate, simulations } from './contract/simulate.ts'
 import { type Mode, modes } from './model.ts'
 import { startRealWorld } from './real-world.ts'
 import { describeFinding, runHistory } from './run.ts'
@@ -48,6 +48,9 @@ export async function soakHistories(
   return failed === 0
 }
 
+/** Half of the simulated histories are sequences of faults in a cluster with pods. */
+const kinds = Object.values(simulations).flatMap((kind) => [simulations.faults, kind])
+
 /** Like `soakHistories`, for histories that are compared with a control node. */
 export async function soakContract(
   { seed: first, durationMs, isSimulated }: HistorySoak,
@@ -58,9 +61,9 @@ export async function soakContract(
   let [seed, failed] = [first, 0]
   print(`The first seed is ${seed}.`)
   do {
-    await using cleanup = new AsyncDisposableStack()
-    const world = real ?? cleanup.use(await startSimulatedContract())
-    const finding = await runContractHistory(world, { seed, steps: historyLength, checksPerStep: 3 })
+    const plan = { ...(real ? simulations.imports : kinds[seed % kinds.length]), seed } as Simulation
+    const found = await (real ? runContractHistory(real, plan) : simulate(plan))
+    const finding = found && !real ? await shortened(plan, found) : found
     if (finding !== undefined) print(describeFinding('credentials', seed, finding))
     failed += finding === undefined ? 0 : 1
     seed++

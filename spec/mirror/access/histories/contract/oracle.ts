@@ -1,197 +1,154 @@
-// The contract, without any of Starling's code: a pull that succeeds on the control node gets the same image in the cluster, unless
-// Starling's import defines its tag. A pull that fails there succeeds only for a public or imported image, and gets the newest build.
+// The specification of admission, without any of Starling's code. These rules decide which build a pull gets:
+//
+// 1. If the registry serves the pod, the pod gets the registry's build. Only Starling's own imports outrank it.
+// 2. If the registry fails, or keeps limiting the rate, a pod gets the cluster's build. Any pod gets a public or imported image.
+//    A private build goes only to a namespace that has already run that build with the same secrets' names.
+// 3. If the registry refuses or blocks, Starling does too. The exception is a formerly public build, which the namespaces that have
+//    run it keep. A deleted public tag still starts.
+// 4. A node never goes back to an older build of a tag, unless the registry names it.
+// 5. When Starling cannot tell, the pull behaves as without a mirror, and `starling outage` lets the operator decide.
+//
+// Two properties hold in every history:
+//
+// - Recovery: after a healthy minute, every pull ends as if the faults had never occurred. `Facts` forgets all faults then.
+// - Promises: whatever `status`, `images` or `explain` promises for an outage then happens.
+//
+// A comment that begins with "Exception", here or in facts.ts, marks each deviation that the manual accepts.
 
-import { HeldTags, keepers, sameTag } from './held-tags.ts'
-import {
-  type Build,
-  builds,
-  type Endpoints,
-  type Pull,
-  type RegistryState,
-  type Step,
-  type Tag,
-} from './steps.ts'
+import { type Facts, isLoaded, type Outcome, type Standing } from './facts.ts'
+import { outages, type Pull } from './steps.ts'
 
-/** `unavailable`: an import, or a public image that the cluster holds, has failed because the registry does not serve it. */
+/** `unavailable`: the cluster has withheld a build that it owes. `late`: the pod has waited for a needless back-off. */
 export type Violation =
-  'failed-pull' | 'wrong-image' | 'leak' | 'unavailable' | 'wrong-error' | 'costly-failure'
-
-/** The build that a pull has returned, or undefined if it has failed. */
-export type Outcome = number | undefined
+  | 'failed-pull'
+  | 'wrong-image'
+  | 'older-build'
+  | 'leak'
+  | 'unavailable'
+  | 'late'
+  | 'broken-promise'
+  | 'wrong-error'
+  | 'costly-failure'
 
 export interface Observed {
+  /** The outcome on a node without Starling, after the kubelet's retry. */
   readonly control: Outcome
-  /** The registry's response to the control's HEAD. It differs from `control` if only the download fails. */
+  /** The build that the registry names. It differs from `control` if the pod cannot download it. */
   readonly resolved: Outcome
-  /** `starling images` showed `OFFLINE yes` for the name before the pull. */
-  readonly isOffline: boolean
+  /** The builds that a report has promised to this pull, each list from one report. */
+  readonly promises: readonly (readonly number[])[]
 }
 
-interface Copy extends Build {
-  readonly node: number
-  /** The registry itself has served it anonymously, and neither an import nor other endpoints have interfered since. */
-  isProtected: boolean
+export interface Result {
+  readonly build: Outcome
+  readonly backOffs: number
 }
 
-export const isLoaded = (build: Outcome) => build === builds.hotfix || build === builds.preloaded
-const isPublic = ({ repository, build }: Build) =>
-  repository.startsWith('open/') && build !== builds.restricted
-const sameBuild = (a: Build, b: Build) => a.repository === b.repository && a.build === b.build
+/** How the registry responds to a pod that it does not serve. */
+type Response = 'fails' | 'limits' | 'refuses' | 'blocks' | 'unclear'
 
-export class Oracle {
-  readonly #wasRefused: (build: Build) => boolean
-  readonly #pushed: (Tag & Build)[] = []
-  #imported: (Tag & Build)[] = []
-  /** Every name of a completed import, because nodes may keep it as an ordinary image. */
-  readonly #everImported: (Tag & Build)[] = []
-  readonly #tags = new HeldTags()
-  readonly #runs: (Build & Pick<Pull, 'namespace'>)[] = []
-  /** `NAMESPACE REPOSITORY` */
-  readonly #suspended = new Set<string>()
-  /** A node has pulled a build from there that the registry may refuse, so other tools' imports need not be public. */
-  readonly #privateRepositories = new Set<string>()
-  #copies: Copy[] = []
-  #endpoints: Endpoints = 'registry'
-  #state: RegistryState = 'up'
+const failure = undefined
 
-  /** @param wasRefused whether the registry's log shows that it has refused a build to Starling */
-  constructor(wasRefused: (build: Build) => boolean) {
-    this.#wasRefused = wasRefused
-  }
+function responseTo(pull: Pull, facts: Facts): Response {
+  const { state } = facts
+  const isAccepted = pull.hasCredentials && !pull.isRevoked
+  // Rule 5: the operator decides.
+  if (facts.isDeclared || outages.includes(state)) return 'fails'
+  // Only a pod's status shows that the limit also applies to its credentials.
+  if (state === 'limit' || pull.isBrieflyLimited) return pull.namespace === undefined ? 'unclear' : 'limits'
+  if (state === 'blocked') return facts.published(pull) === undefined ? 'refuses' : 'blocks'
+  // Only a pod's status shows this error, and it is ambiguous beside the refusal of another secret.
+  if (state === 'broken-storage' && isAccepted && pull.namespace !== undefined)
+    return pull.hasStaleSecret ? 'unclear' : 'fails'
+  // A pod's author can exhaust an account's limit on purpose, so that counts as a refusal too.
+  return 'refuses'
+}
 
-  /** May a pull that fails on the control node get this build? */
-  isOpen(build: Build): boolean {
-    if (this.isImported(build) || isLoaded(build.build)) return true
-    // Without any endpoint, the operator has declared an air gap.
-    if (this.#endpoints === 'none' && !this.#wasRefused(build)) return true
-    if (isPublic(build)) return true
-    return this.#endpoints === 'cache' && this.#pushed.some((one) => sameBuild(one, build))
-  }
+/** Rules 2, 3 and 5, for a build that the pod is entitled to, although it is not public. */
+function forEntitled(build: number, standing: Standing, response: Response, facts: Facts): Outcome[] {
+  if (standing === 'blocked' || response === 'blocks') return [failure]
+  if (response === 'fails' || response === 'limits') return [build]
+  if (standing === 'refused' && facts.audience === 'namespaces') return [build]
+  return response === 'unclear' ? [build, failure] : [failure]
+}
 
-  isImported(build: Build): boolean {
-    return this.#imported.some((one) => sameBuild(one, build))
-  }
-
-  /** The builds that any pod must get, whatever the registry responds. */
-  promised(): Build[] {
-    const current = this.#imported.filter(
-      (one) => this.#imported.findLast((other) => sameTag(one, other)) === one,
+/** The outcomes of a pull that the registry does not serve. There are several if the rules allow several standings. */
+function fromCluster(pull: Pull, facts: Facts): Outcome[] {
+  const { repository } = pull
+  const response = responseTo(pull, facts)
+  const newest = facts.newest(pull)
+  const own = facts.audience === 'all' ? newest : facts.newestThatRan(pull)
+  const standings = (build: Outcome) =>
+    build === undefined ? (['private'] as const) : facts.standings({ repository, build })
+  return standings(newest).flatMap((standing): Outcome[] => {
+    if (standing === 'public' && response !== 'blocks') return [newest]
+    // Exception: a pull by digest sends no request, so the cluster may notice a block only within a day.
+    if (standing === 'public' && !('tag' in pull)) return [newest]
+    if (standing === 'public') return facts.mayPause(pull.node) ? [newest, failure] : [failure]
+    // Rule 4.
+    if (own === undefined || facts.goesBack(pull, own)) return [failure]
+    return (own === newest ? [standing] : standings(own)).flatMap((its) =>
+      forEntitled(own, its, response, facts),
     )
-    return [...current, ...this.#copies.filter(({ isProtected }) => isProtected)]
-  }
+  })
+}
 
-  /** Omits the tags of the plugin's imports, whose copies the cluster places by itself. */
-  heldTags() {
-    return this.#tags.all().filter(({ name }) => !this.#imported.some((one) => sameTag(one, name)))
-  }
+/** The registry has named a build, and has then failed to serve it to the pod. */
+function afterResolution(pull: Pull, resolved: number, facts: Facts): Outcome[] {
+  const held = fromCluster(pull, facts)
+  // Containerd keeps the digest that it has resolved, so only a retry can get another build.
+  if (pull.isAbandoned) return [resolved, failure]
+  // Exception: a private pull fails as without a mirror if the registry resolves its tag, and then fails to serve the manifest.
+  if (held.includes(failure)) return [resolved, failure, ...(acceptsOld(pull, facts) ? held : [])]
+  if (held.every((build) => build === resolved)) return [resolved]
+  // Rule 1: the cluster's build is known to be old, so the pull policy decides.
+  return [resolved, ...(acceptsOld(pull, facts) ? held : [failure])]
+}
 
-  judge(pull: Pull, { control, resolved, isOffline }: Observed, cluster: Outcome): Violation | undefined {
-    const imported = 'tag' in pull ? this.#importOf(pull) : undefined
-    const newest = imported ?? ('tag' in pull ? this.#tags.newest(pull) : pull.build)
-    const isOpen = newest !== undefined && this.isOpen({ repository: pull.repository, build: newest })
-    const own = isOpen ? undefined : this.#ownBuild(pull)
-    const [held, isOwn] = [own ?? newest, own !== undefined]
-    if (cluster === undefined) {
-      if (control !== undefined) return 'failed-pull'
-      // Containerd keeps the digest that it has resolved, so only a retry can get another build.
-      if (resolved !== undefined && pull.isAbandoned) return undefined
-      // The pods have the policy `Always`, so they never get a build that the registry has replaced.
-      if (resolved !== undefined && resolved !== held && imported === undefined) return undefined
-      const isPromised = this.promised().some(
-        (one) => one.repository === pull.repository && one.build === held,
-      )
-      const isShared = isLoaded(held) && !this.#privateRepositories.has(pull.repository)
-      return isOffline || isOwn || isPromised || isShared ? 'unavailable' : undefined
-    }
-    if (cluster === (imported ?? resolved)) return undefined
-    if (resolved !== undefined || cluster !== held) return 'wrong-image'
-    return isOwn || this.isOpen({ repository: pull.repository, build: cluster }) ? undefined : 'leak'
-  }
+const acceptsOld = (pull: Pull, facts: Facts) => pull.policy === 'IfNotPresent' || facts.isDeclared
 
-  /** A registry's refusal of a held name suspends the namespace's records in the repository, and a pull that it accepts restores them. */
-  attempted(pull: Pull, { resolved }: Observed, cluster: Outcome): void {
-    const key = `${pull.namespace} ${pull.repository}`
-    if (resolved !== undefined && cluster !== undefined) this.#suspended.delete(key)
-    if (resolved !== undefined || cluster !== undefined) return
-    const ofRepository = ({ repository }: Pick<Build, 'repository'>) => repository === pull.repository
-    const isHeld =
-      'tag' in pull
-        ? this.#tags.newest(pull) !== undefined
-        : this.#copies.some((copy) => sameBuild(copy, pull))
-    const hasRecord = this.#runs.some((run) => run.namespace === pull.namespace && ofRepository(run))
-    if (isHeld && hasRecord && ['up', 'quota', 'broken-tokens', 'forbidden'].includes(this.#state))
-      this.#suspended.add(key)
-  }
+/** Every outcome that the rules allow. */
+export function allowedOutcomes(pull: Pull, { control, resolved }: Observed, facts: Facts): Outcome[] {
+  // Rule 1.
+  const imported = facts.importOf(pull)
+  if (imported !== undefined) return [imported]
+  // Exception: only a pod with the policy `Always` waits for the end of a limit, and a node waits once for each limit.
+  const isPatient = pull.namespace !== undefined && pull.policy === undefined && !facts.mayPause(pull.node)
+  if (control !== undefined && pull.isBrieflyLimited && !isPatient)
+    return [control, ...fromCluster(pull, facts).filter((build) => build !== failure)]
+  if (control !== undefined) return [control]
+  return resolved === undefined ? fromCluster(pull, facts) : afterResolution(pull, resolved, facts)
+}
 
-  /** A pull while Starling was stopped. */
-  bypassed(node: number, tag: Tag, build: number): void {
-    if (this.#tags.on(node, tag) !== build) this.#tags.set(node, tag, build, 'registry')
-  }
+/** The kubelet's back-offs before a successful pull. A registry that responds may accept the pod's next credentials. */
+function allowedBackOffs(pull: Pull, { control }: Observed, { build }: Result, facts: Facts): number {
+  if (facts.importOf(pull) !== undefined) return 0
+  if (control !== undefined) return pull.isBrieflyLimited ? 1 : 0
+  if (['failing', 'unreachable', 'stalled'].includes(facts.state)) return 0
+  // Without a kubelet, no further credentials and no retry follow.
+  const isOpen = build !== undefined && facts.mustBePublic({ repository: pull.repository, build })
+  return facts.isStandalone && isOpen ? 0 : 1
+}
 
-  pulled(pull: Pull, { control, resolved }: Observed, build: number, wasSeenByStarling: boolean): void {
-    const { node, repository } = pull
-    // A pull that stores nothing leaves no trace of the registry's response to containerd.
-    if ('tag' in pull && (wasSeenByStarling || this.#tags.on(node, pull) !== build))
-      this.#tags.set(node, pull, build, build === resolved ? 'registry' : 'peer')
-    if (control === build && !isPublic({ repository, build })) this.#privateRepositories.add(repository)
-    const isServed = control === build && this.#endpoints === 'registry' && this.#state === 'up'
-    const wasImported = this.#everImported.some((one) => one.repository === repository)
-    this.#copies.push({
-      node,
-      repository,
-      build,
-      isProtected: isServed && !wasImported && isPublic({ repository, build }),
-    })
+export function judge(pull: Pull, observed: Observed, result: Result, facts: Facts): Violation | undefined {
+  const { build, backOffs } = result
+  const { control, resolved, promises } = observed
+  const allowed = allowedOutcomes(pull, observed, facts)
+  if (!allowed.includes(build)) {
+    if (build === failure) return control === undefined ? 'unavailable' : 'failed-pull'
+    if (control !== undefined) return 'wrong-image'
+    if (build !== resolved && facts.goesBack(pull, build)) return 'older-build'
+    return allowed.every((one) => one === failure) && !isLoaded(build) ? 'leak' : 'wrong-image'
   }
-
-  /** A container has used the last pull. That prolongs the build's life, and opens it only to the pod's namespace. */
-  ran(pull: Pull, build: number): void {
-    if (pull.namespace !== undefined) this.#runs.push({ ...pull, build })
-    if ('tag' in pull) this.#tags.keep(pull)
-    this.#copies.push(...this.#copies.slice(-1).map((copy) => ({ ...copy, node: keepers })))
-  }
-
-  kept(): Build[] {
-    return this.#copies.filter(({ node }) => node === keepers)
-  }
-
-  apply(step: Step): void {
-    if (step.type === 'load') {
-      const isHotfix = step.by === 'ctr'
-      this.#tags.set(
-        step.node,
-        step,
-        isHotfix ? builds.hotfix : builds.preloaded,
-        isHotfix ? 'hotfix' : 'preload',
-      )
-    }
-    if (step.type === 'unload') this.#tags.delete((name) => name.node === step.node && sameTag(name, step))
-    if (step.type === 'remove') this.#tags.delete((name) => sameTag(name, step))
-    if (step.type === 'evict') this.#tags.delete((name) => name.node === step.node && sameBuild(name, step))
-    if (step.type === 'push') this.#pushed.push(step)
-    if (step.type === 'registry') this.#state = step.state
-    if (step.type === 'endpoints') this.#endpoints = step.endpoints
-    if (step.type === 'remove') this.#imported = this.#imported.filter((one) => !sameTag(one, step))
-    if (step.type === 'evict')
-      this.#copies = this.#copies.filter((copy) => copy.node !== step.node || !sameBuild(copy, step))
-    const isImport = step.type === 'import' && step.outcome === 'completed'
-    if (isImport) for (const list of [this.#imported, this.#everImported]) list.push(step)
-    for (const copy of this.#copies)
-      if (step.type === 'endpoints' || (isImport && copy.repository === step.repository))
-        copy.isProtected = false
-  }
-
-  /** The newest build that the pod's namespace has run under that name. A registry that responds still decides. */
-  #ownBuild(pull: Pull): Outcome {
-    if (!['failing', 'unreachable', 'maintenance'].includes(this.#state)) return undefined
-    if (this.#suspended.has(`${pull.namespace} ${pull.repository}`)) return undefined
-    const builds = this.#runs.flatMap((run) =>
-      run.namespace === pull.namespace && run.repository === pull.repository ? run.build : [],
-    )
-    return 'tag' in pull ? this.#tags.newestAmong(pull, builds) : builds.find((build) => build === pull.build)
-  }
-
-  #importOf(tag: Tag): Outcome {
-    return this.#imported.findLast((one) => sameTag(one, tag))?.build
-  }
+  if (build !== failure && backOffs > allowedBackOffs(pull, observed, result, facts)) return 'late'
+  if (
+    control !== undefined ||
+    resolved !== undefined ||
+    !['fails', 'limits'].includes(responseTo(pull, facts))
+  )
+    return undefined
+  // Rule 4 outranks a promise to a namespace, which holds on the nodes that have no newer build.
+  const isKept = (builds: readonly number[]) =>
+    build === failure ? builds.every((one) => facts.goesBack(pull, one)) : builds.includes(build)
+  return promises.every(isKept) ? undefined : 'broken-promise'
 }

@@ -4,7 +4,6 @@ import { join } from 'node:path'
 import { parse } from 'yaml'
 import { readConfiguredHosts } from '../../../../../lib/adapters/hosts-toml/configured-hosts.ts'
 import { renderHostsToml } from '../../../../../lib/adapters/hosts-toml/hosts-toml.ts'
-import { tagCheckMs } from '../../../../../lib/adapters/upstream/tag-check.ts'
 import { keptNamespace } from '../../../../../lib/base/core/kept-image.ts'
 import { secondEntryHeader } from '../../../../../lib/base/core/mirror-header.ts'
 import { registry } from '../../../../integration/containerd-lab.ts'
@@ -19,13 +18,13 @@ import { writeOciArchive } from '../../../../support/oci-files.ts'
 import { runOrFail } from '../../../../support/processes.ts'
 import { pullSecret } from '../../../../support/upstream-registry.ts'
 import { untilInRealTime } from '../settling.ts'
-import type { ContractWorld } from './run.ts'
 import { startUpstreams } from './upstreams.ts'
+import type { ContractWorld } from './world.ts'
 
 /** Four instances of containerd with CRI, three of them with Starling, and the real import plugin. */
 export async function startRealContract(bin?: string, labOptions = {}) {
   await using undo = new AsyncDisposableStack()
-  const upstreams = undo.use(await startUpstreams(3 * tagCheckMs))
+  const upstreams = undo.use(await startUpstreams())
   // Kept copies must not depend on the host's free space.
   const options = { smallNodes: [0, 1, 2], ...labOptions, ...(bin !== undefined && { bin }) }
   const { lab, dir, kubectl, succeed } = await startImportLab(undo, options)
@@ -55,6 +54,8 @@ export async function startRealContract(bin?: string, labOptions = {}) {
   const world = {
     registry,
     upstreams,
+    // The nodes have the chart's settings, but no pods.
+    installation: 'kubernetes',
     async setEndpoints(endpoints) {
       await writeFile(hostsFile(dir), renderHostsToml(upstreams.hostsFile(endpoints), 'nothing'))
       for (const [index, { starling }] of lab.nodes.entries())
@@ -124,7 +125,12 @@ export async function startRealContract(bin?: string, labOptions = {}) {
     unload: async (node, name) => void (await lab.node(node).containerd.ctr('images', 'rm', name)),
     restart,
     images: (node) => lab.node(node).starling.ops('images'),
-    backOff: () => elapse(10_000, "the kubelet's back-off"),
+    explain: (node, name) => lab.node(node).starling.ops(`explain/${name}`),
+    async declare(isDown) {
+      await succeed('outage', registry, ...(isDown ? [] : ['--end']))
+      await elapse(5000, 'the spread of a declaration')
+    },
+    pass: (durationMs) => elapse(durationMs, "the kubelet's back-off, or the length of a fault"),
     until: untilInRealTime,
   } satisfies ContractWorld
   const cleanup = undo.move()

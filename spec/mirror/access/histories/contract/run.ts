@@ -1,56 +1,23 @@
 import type { ImageView } from '../../../../../lib/base/core/ops-view.ts'
+import type { Rng } from '../../../../../lib/base/core/ports.ts'
 import { seededRng } from '../../../../sim/random.ts'
-import { elapse } from '../../../../support/elapse.ts'
-import { buildImage, type PlatformImage } from '../../../../support/oci-image.ts'
-import { type Until, unsettled } from '../settling.ts'
-import { compareFailures, type Failure } from './failures.ts'
-import { isLoaded, Oracle, type Violation } from './oracle.ts'
+import { unsettled } from '../settling.ts'
+import { Facts, isLoaded, type Outcome } from './facts.ts'
+import { HistoryImages } from './images.ts'
+import type { Observed, Violation } from './oracle.ts'
+import { Pulls } from './pulls.ts'
 import {
   type Build,
   buildCount,
   builds,
-  type Endpoints,
-  type Import,
-  type Load,
+  type Installation,
+  outages,
   type Pull,
-  type RegistryState,
   randomSteps,
   repositories,
   type Step,
 } from './steps.ts'
-import { hostsOf, type Upstreams } from './upstreams.ts'
-
-/** Three nodes with Starling, and a control node with the same endpoints. Names are complete references. */
-export interface ContractWorld {
-  readonly registry: string
-  readonly upstreams: Upstreams
-  setEndpoints(endpoints: Endpoints): Promise<void>
-  /**
-   * Pulls as the kubelet does for `imagePullPolicy: Always`. The control node is empty for every pull.
-   * @returns the digest of the image's configuration, or undefined after a failure
-   */
-  pull(
-    node: number | 'control',
-    name: string,
-    hasCredentials: boolean,
-    more?: Pick<Pull, 'namespace' | 'isRevoked'> & { readonly onError?: (message: string) => void },
-  ): Promise<string | undefined>
-  /** Creates a container, so that the cluster keeps its image. */
-  run(node: number, name: string): Promise<void>
-  /** Whether a kept copy of the image has this name. The list of images does not show that while a node has the name too. */
-  keepsName?(name: string, image: PlatformImage): Promise<boolean>
-  fillDisk?(node: number): Promise<void>
-  evict(node: number, image: PlatformImage): Promise<void>
-  import(node: number, name: string, image: PlatformImage, outcome: Import['outcome']): Promise<void>
-  remove(name: string): Promise<void>
-  load(node: number, name: string, image: PlatformImage, by: Load['by']): Promise<void>
-  unload(node: number, name: string): Promise<void>
-  restart(node: number, whileStopped?: () => Promise<void>): Promise<void>
-  images(node: number): Promise<readonly ImageView[]>
-  /** Lets the kubelet's first back-off pass. */
-  backOff(): Promise<unknown>
-  readonly until: Until
-}
+import type { ContractWorld } from './world.ts'
 
 export interface ContractFinding {
   readonly kind: Violation | 'unsettled'
@@ -66,10 +33,10 @@ const newcomer = 2
 const grantMs = 90_000
 /** Nodes review their endpoints every 15 s. */
 const withdrawalMs = 25_000
-/** The registry's response does not depend on any credentials. */
-const outages: readonly RegistryState[] = ['failing', 'unreachable', 'maintenance', 'stalled']
+const healthyMs = 60_000
 const closedReasons: readonly unknown[] = [
   'private',
+  'blocked',
   'namespaces',
   'unverified',
   'import-not-shared',
@@ -78,33 +45,34 @@ const closedReasons: readonly unknown[] = [
 
 class ContractHistory {
   readonly steps: Step[] = []
+  readonly pulls: Pulls
   readonly #world: ContractWorld
-  readonly #suffix: string
-  readonly #contents: ReadonlyMap<string, readonly PlatformImage[]>
-  readonly #oracle: Oracle
+  readonly #images: HistoryImages
+  readonly #facts: Facts
   readonly #runsContainers: boolean
-  #endpoints: Endpoints = 'registry'
 
-  constructor(
-    world: ContractWorld,
-    plan: ContractPlan,
-    contents: ReadonlyMap<string, readonly PlatformImage[]>,
-  ) {
+  constructor(world: ContractWorld, plan: ContractPlan, images: HistoryImages) {
     this.#world = world
-    this.#suffix = `${plan.seed}`
+    this.#images = images
     this.#runsContainers = plan.runsContainers ?? false
-    this.#contents = contents
-    this.#oracle = new Oracle((build) =>
-      world.upstreams.wasRefused(this.#pathOf(build), this.#imageOf(build)),
+    this.#facts = new Facts(world.installation, (build) =>
+      world.upstreams.wasRefused(images.pathOf(build), images.imageOf(build)),
     )
+    this.pulls = new Pulls(world, images, this.#facts)
   }
 
   async apply(step: Step): Promise<Violation | undefined> {
     this.steps.push(step)
     if (step.type === 'pull') return (await this.#pull(step)).violation
+    const beginsOutage =
+      step.type === 'registry' && this.#facts.state === 'up' && outages.includes(step.state)
+    this.pulls.forecasts = beginsOutage
+      ? await Promise.all(nodes.map((node) => this.#world.images(node)))
+      : []
     await this.#perform(step)
-    this.#oracle.apply(step)
-    await this.#settle()
+    this.#facts.apply(step)
+    // A recovery gets no more time than its minute.
+    await this.#settle(undefined, undefined, step.type === 'recover' ? 1000 : grantMs)
     return undefined
   }
 
@@ -113,9 +81,9 @@ class ContractHistory {
     const { violation, build } = await this.#pull(pull, true)
     if (violation !== undefined) this.steps.push({ type: 'pull', ...pull })
     const pulled = build === undefined ? undefined : { repository: pull.repository, build }
-    if (violation !== undefined || pulled === undefined || this.#oracle.isImported(pulled)) return violation
-    await this.#world.evict(newcomer, this.#imageOf(pulled))
-    this.#oracle.apply({ type: 'evict', node: newcomer, ...pulled })
+    if (violation !== undefined || pulled === undefined || this.#facts.isImported(pulled)) return violation
+    await this.#world.evict(newcomer, this.#images.imageOf(pulled))
+    this.#facts.apply({ type: 'evict', node: newcomer, ...pulled })
     await this.#settle()
     return undefined
   }
@@ -125,34 +93,40 @@ class ContractHistory {
     switch (step.type) {
       case 'load': {
         const build = { ...step, build: step.by === 'ctr' ? builds.hotfix : builds.preloaded }
-        return world.load(step.node, this.#nameOf(step), this.#imageOf(build), step.by)
+        return world.load(step.node, this.#images.nameOf(step), this.#images.imageOf(build), step.by)
       }
       case 'unload':
-        return world.unload(step.node, this.#nameOf(step))
+        return world.unload(step.node, this.#images.nameOf(step))
       case 'bypass':
         return world.restart(step.node, async () => {
-          const build = await this.#pullOn(step.node, { ...step, hasCredentials: true })
+          const build = await this.pulls.round(step.node, { ...step, hasCredentials: true })
           if (build === undefined) return
-          this.#oracle.bypassed(step.node, step, build)
-          if (step.isPurged) upstreams.purge(this.#imageOf({ ...step, build }))
+          this.#facts.bypassed(step.node, step, build)
+          if (step.isPurged) upstreams.purge(this.#images.imageOf({ ...step, build }))
         })
       case 'push':
-        if (step.build === builds.restricted) upstreams.restrict(this.#imageOf(step))
-        return upstreams.push(this.#pathOf(step), step.tag, this.#imageOf(step))
+        if (step.build === builds.restricted) upstreams.restrict(this.#images.imageOf(step))
+        return upstreams.push(this.#images.pathOf(step), step.tag, this.#images.imageOf(step))
       case 'delete':
-        return upstreams.delete(this.#pathOf(step), step.tag)
+        return upstreams.delete(this.#images.pathOf(step), step.tag)
       case 'registry':
         upstreams.state.registry = step.state
         return
+      case 'recover':
+        upstreams.state.registry = 'up'
+        return world.pass(healthyMs)
+      case 'wait':
+        return world.pass(step.seconds * 1000)
+      case 'declare':
+        return world.declare(step.isDown)
       case 'endpoints':
-        this.#endpoints = step.endpoints
         return world.setEndpoints(step.endpoints)
       case 'import':
-        return world.import(step.node, this.#nameOf(step), this.#imageOf(step), step.outcome)
+        return world.import(step.node, this.#images.nameOf(step), this.#images.imageOf(step), step.outcome)
       case 'remove':
-        return world.remove(this.#nameOf(step))
+        return world.remove(this.#images.nameOf(step))
       case 'evict':
-        return world.evict(step.node, this.#imageOf(step))
+        return world.evict(step.node, this.#images.imageOf(step))
       case 'fill':
         return world.fillDisk?.(step.node)
       case 'restart':
@@ -160,76 +134,43 @@ class ContractHistory {
     }
   }
 
-  async #pullOn(node: number | 'control', pull: Pull, failures: Failure[] = []) {
-    const cost = this.#world.upstreams.beginPull()
-    const onError = (message: string) => void failures.push({ message, ...cost })
-    const id = await this.#world.pull(node, this.#nameOf(pull), pull.hasCredentials, { ...pull, onError })
-    return id === undefined
-      ? undefined
-      : this.#contents.get(pull.repository)?.findIndex(({ config }) => config.digest === id)
-  }
-
-  /** The build that the registry names, although the control cannot download it. */
-  #resolvedOnly(pull: Pull) {
-    const { upstreams } = this.#world
-    if (upstreams.state.registry !== 'quota') return undefined
-    const reference = 'tag' in pull ? pull.tag : this.#imageOf(pull).root.digest
-    const found = hostsOf(this.#endpoints)
-      .map((host) =>
-        upstreams.respond(host, { ...pull, repository: this.#pathOf(pull), reference, role: 'resolve' }),
-      )
-      .find((response) => typeof response !== 'number')
-    return (
-      found &&
-      this.#contents.get(pull.repository)?.findIndex(({ root }) => root.digest === found.descriptor.digest)
-    )
-  }
-
-  async #pull(pull: Pull, isEvictedNext = false) {
-    const [world, { repository }] = [this.#world, pull]
-    const failures: Failure[] = []
-    const control = await this.#pullOn('control', pull, failures)
-    const rows = control === undefined ? await world.images(pull.node) : []
-    const isOffline = rows.some(
-      (row) =>
-        row.reference === this.#nameOf(pull) &&
-        row.withoutRegistry?.pullable &&
-        row.withoutRegistry.reason !== 'namespaces',
-    )
-    const observed = { control, isOffline, resolved: control ?? this.#resolvedOnly(pull) }
-    let build = await this.#pullOn(pull.node, pull, failures)
-    // Containerd has ended at the registry's response, so only a retry can succeed.
-    const hasEndedEarly = observed.resolved !== control || world.upstreams.state.registry === 'maintenance'
-    // Before a kubelet's retry, the node learns that the page has overwritten its record of the tag.
-    if (build === undefined && world.upstreams.state.registry === 'maintenance')
-      await elapse(1000, "the kubelet's back-off")
-    // A registry that responds may accept the pod's next credentials, so a build that is due comes one back-off later.
-    const isRefused =
-      control === undefined && 'tag' in pull && !outages.includes(world.upstreams.state.registry)
-    if (build === undefined && isRefused && this.#oracle.judge(pull, observed, build) === 'unavailable') {
-      await world.backOff()
-      build = await this.#pullOn(pull.node, pull)
-    } else if (hasEndedEarly && !pull.isAbandoned) build ??= await this.#pullOn(pull.node, pull)
-    const violation = this.#oracle.judge(pull, observed, build) ?? compareFailures(failures, hasEndedEarly)
-    this.#oracle.attempted(pull, observed, build)
-    if (build === undefined || violation !== undefined) return { violation, build }
-    const wasChecked =
-      'tag' in pull &&
-      this.#endpoints !== 'lacking' &&
-      world.upstreams.wasChecked(this.#pathOf(pull), pull.tag)
-    this.#oracle.pulled(pull, observed, build, wasChecked)
-    world.upstreams.pulled(
-      this.#pathOf(pull),
-      'tag' in pull ? pull.tag : undefined,
-      this.#imageOf({ repository, build }),
-    )
+  async #pull(
+    pull: Pull,
+    isEvictedNext = false,
+  ): Promise<{ violation?: Violation | undefined; build: Outcome }> {
+    const [world, { node, repository }] = [this.#world, pull]
+    this.pulls.showPod(pull)
+    using _pod = { [Symbol.dispose]: () => world.kubelet?.setPod(node, undefined) }
+    const present =
+      pull.policy === 'IfNotPresent' ? world.kubelet?.present(node, this.#images.nameOf(pull)) : undefined
+    let build = present === undefined ? undefined : this.#images.buildOf(pull, present)
+    if (build === undefined) {
+      const { observed, result, violation } = await this.pulls.attempt(pull)
+      build = result.build
+      if (build === undefined || violation !== undefined) return { violation, build }
+      this.#pulled(pull, build, observed)
+    }
     if (this.#runsContainers) {
-      await world.run(pull.node, this.#nameOf(pull))
-      this.#oracle.ran(pull, build)
+      await world.run(node, this.#images.nameOf(pull))
+      this.#facts.ran(pull, build)
     }
     const needsKeptTag = isEvictedNext && this.#runsContainers && 'tag' in pull
-    await this.#settle({ repository, build }, needsKeptTag ? this.#nameOf(pull) : undefined)
-    return { violation, build }
+    await this.#settle({ repository, build }, needsKeptTag ? this.#images.nameOf(pull) : undefined)
+    return { build }
+  }
+
+  #pulled(pull: Pull, build: number, { resolved }: Observed): void {
+    const [world, { repository }] = [this.#world, pull]
+    const wasChecked =
+      'tag' in pull &&
+      this.#facts.endpoints !== 'lacking' &&
+      world.upstreams.wasChecked(this.#images.pathOf(pull), pull.tag)
+    this.#facts.pulled(pull, build, build === resolved ? 'registry' : 'peer', wasChecked)
+    world.upstreams.pulled(
+      this.#images.pathOf(pull),
+      'tag' in pull ? pull.tag : undefined,
+      this.#images.imageOf({ repository, build }),
+    )
   }
 
   /**
@@ -237,33 +178,35 @@ class ContractHistory {
    * @param keptTag a name that a kept copy of the arrived build must have. A build that is already kept gets a further tag only
    *   with the next plan, and no kubelet collects a used image before that.
    */
-  async #settle(arrived?: Build, keptTag?: string): Promise<void> {
-    const [world, oracle] = [this.#world, this.#oracle]
+  async #settle(arrived?: Build, keptTag?: string, withinMs = grantMs): Promise<void> {
+    const [world, facts] = [this.#world, this.#facts]
     let listings: (readonly ImageView[])[] = []
     const list = async () => {
       listings = await Promise.all(nodes.map((node) => world.images(node)))
     }
     const rowsOf = (rows: readonly ImageView[], build: Build) =>
       rows.filter(
-        (row) => row.repository === this.#pathOf(build) && row.digest === this.#imageOf(build).root.digest,
+        (row) =>
+          row.repository === this.#images.pathOf(build) &&
+          row.digest === this.#images.imageOf(build).root.digest,
       )
     const isOffered = (rows: readonly ImageView[], build: Build) =>
       rowsOf(rows, build).some((row) => !closedReasons.includes(row.withoutRegistry?.reason))
     const closed = repositories
       .flatMap((repository) => Array.from({ length: buildCount }, (_, build) => ({ repository, build })))
-      .filter((build) => !oracle.isOpen(build))
+      .filter((build) => facts.audience !== 'all' && !facts.standings(build).includes('public'))
     // An import maintains its own copies, and an archive's build gets none unless its whole repository is public.
-    const needsCopies = (build: Build) => !oracle.isImported(build) && !isLoaded(build.build)
+    const needsCopies = (build: Build) => !facts.isImported(build) && !isLoaded(build.build)
     const isKept = (build: Build) =>
       rowsOf(listings[0] ?? [], build).some(({ kept }) => (kept?.by.length ?? 0) >= 2)
     const forEach = (all: readonly Build[], claim: string, holds: (build: Build) => boolean) =>
       Object.fromEntries(all.map((one) => [`${claim} build ${one.build} of ${one.repository}`, holds(one)]))
     const arrivals = async () => ({
-      ...forEach(oracle.kept().filter(needsCopies), 'two nodes keep', isKept),
+      ...forEach(facts.kept().filter(needsCopies), 'two nodes keep', isKept),
       ...forEach(arrived ? [arrived] : [], 'every node lists', (build) =>
         listings.every((rows) => rowsOf(rows, build).length > 0),
       ),
-      ...forEach(oracle.promised(), 'every node offers', (build) =>
+      ...forEach(facts.promised(), 'every node offers', (build) =>
         listings.every((rows) => isOffered(rows, build)),
       ),
       'every node lists the builds of each tag': listings.every((rows) => this.#listsTags(rows)),
@@ -271,41 +214,32 @@ class ContractHistory {
         arrived &&
         needsCopies(arrived) &&
         world.keepsName && {
-          [`a kept copy is named ${keptTag}`]: await world.keepsName(keptTag, this.#imageOf(arrived)),
+          [`a kept copy is named ${keptTag}`]: await world.keepsName(keptTag, this.#images.imageOf(arrived)),
         }),
     })
     const withdrawals = () =>
       forEach(closed, 'no node offers', (build) => !listings.some((rows) => isOffered(rows, build)))
-    await world.until(() => list().then(arrivals), grantMs)
+    await world.until(() => list().then(arrivals), withinMs)
     if (Object.values(withdrawals()).includes(false))
       await world.until(() => list().then(withdrawals), withdrawalMs)
   }
 
   /** Whether a node has learned which builds the cluster holds under each tag, and their order. */
   #listsTags(rows: readonly ImageView[]): boolean {
-    return this.#oracle.heldTags().every(({ name, builds: held, served }) => {
-      const listed = rows.filter((row) => row.repository === this.#pathOf(name) && row.tag === name.tag)
-      const digests = new Set<string>(held.map((build) => this.#imageOf({ ...name, build }).root.digest))
-      const right = this.#imageOf({ ...name, build: served }).root.digest
+    return this.#facts.heldTags().every(({ name, builds: held, served }) => {
+      const listed = rows.filter(
+        (row) => row.repository === this.#images.pathOf(name) && row.tag === name.tag,
+      )
+      const digests = new Set<string>(
+        held.map((build) => this.#images.imageOf({ ...name, build }).root.digest),
+      )
+      const right = this.#images.imageOf({ ...name, build: served }).root.digest
       const forAnyPod = listed.filter(
         ({ withoutRegistry: one }) => one?.pullable && one.reason !== 'namespaces',
       )
       if (forAnyPod.some((row) => row.digest !== right)) return false
       return digests.symmetricDifference(new Set(listed.map(({ digest }) => digest))).size === 0
     })
-  }
-
-  #pathOf({ repository }: Pick<Build, 'repository'>): string {
-    return `${repository}-${this.#suffix}`
-  }
-
-  #imageOf({ repository, build }: Build): PlatformImage {
-    return this.#contents.get(repository)?.[build] as PlatformImage
-  }
-
-  #nameOf(name: Pick<Build, 'repository'> & ({ readonly tag: string } | Build)): string {
-    const reference = 'tag' in name ? `:${name.tag}` : `@${this.#imageOf(name).root.digest}`
-    return `${this.#world.registry}/${this.#pathOf(name)}${reference}`
   }
 }
 
@@ -314,7 +248,7 @@ export interface ContractPlan {
   /** The number of random steps, or fixed steps. */
   readonly steps: number | readonly Step[]
   /** Default: `randomSteps`. */
-  readonly generate?: typeof randomSteps
+  readonly generate?: (rng: Rng, installation: Installation) => Generator<Step>
   /** How many of the names that the history has used are pulled after each step, the latest first. */
   readonly checksPerStep: number
   /** A container follows every pull. Otherwise an image leaves the cluster when its last holder evicts it. */
@@ -329,24 +263,22 @@ export async function runContractHistory(
   world: ContractWorld,
   plan: ContractPlan,
 ): Promise<ContractFinding | undefined> {
-  const contents = new Map<string, PlatformImage[]>()
-  for (const repository of repositories) {
-    const build = (_: unknown, index: number) =>
-      buildImage({ seed: `${plan.seed} ${repository} ${index}`, layers: [{ sizeBytes: 500 }] })
-    contents.set(repository, await Promise.all(Array.from({ length: buildCount }, build)))
-  }
-  const history = new ContractHistory(world, plan, contents)
+  const history = new ContractHistory(world, plan, await HistoryImages.build(world.registry, plan.seed))
   world.upstreams.state.registry = 'up'
   await world.setEndpoints('registry')
-  return play(history, plan).catch((error) => unsettled(error, history.steps))
+  return play(history, plan, world.installation).catch((error) => unsettled(error, history.steps))
 }
 
-async function play(history: ContractHistory, plan: ContractPlan): Promise<ContractFinding | undefined> {
+async function play(
+  history: ContractHistory,
+  plan: ContractPlan,
+  installation: Installation,
+): Promise<ContractFinding | undefined> {
   const rng = seededRng(plan.seed)
   /** The names of the cluster's images, by their text. */
   const used = new Map<string, Pull>()
   for (const step of typeof plan.steps === 'number'
-    ? (plan.generate ?? randomSteps)(rng).take(plan.steps)
+    ? (plan.generate ?? randomSteps)(rng, installation).take(plan.steps)
     : plan.steps) {
     let kind = await history.apply(step)
     for (const name of namesIn(step)) {
@@ -357,7 +289,7 @@ async function play(history: ContractHistory, plan: ContractPlan): Promise<Contr
     }
     for (const pull of [...used.values()].reverse().slice(0, plan.checksPerStep))
       kind ??= await history.check(pull)
-    if (kind !== undefined) return { kind, steps: history.steps }
+    if (kind !== undefined) return { kind, detail: history.pulls.detail, steps: history.steps }
   }
   return undefined
 }

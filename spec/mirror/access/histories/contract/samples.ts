@@ -1,4 +1,4 @@
-import { builds, type RegistryState, type Step, type Tag } from './steps.ts'
+import { builds, type Pull, type RegistryState, type Step, type Tag } from './steps.ts'
 
 const web = { repository: 'open/web', tag: 'latest' } as const
 const shop = { repository: 'team/shop', tag: 'v1' } as const
@@ -178,12 +178,118 @@ export const slowCacheSample: readonly Step[] = [
 export const namespaceSample: readonly Step[] = [
   ...['shop', 'bank'].flatMap((namespace, build) => [
     push(shop, build),
-    { ...pull(shop, 0, true), namespace },
+    { ...pull(shop, build, true), namespace },
   ]),
   ...(['failing', 'maintenance'] as const).flatMap((state) => [
     registry(state),
     ...['shop', 'bank', 'guest', 'shop'].flatMap((namespace) =>
-      [0, 1].map((node) => ({ ...pull(shop, node), namespace })),
+      [namespace === 'shop' ? 0 : 1].map((node) => ({
+        ...pull(shop, node, namespace !== 'guest'),
+        namespace,
+      })),
     ),
+  ]),
+]
+
+const podOf = (namespace: string, name: Tag, node: number, more: Partial<Pull> = {}) =>
+  ({ ...pull(name, node, namespace !== 'guest'), namespace, ...more }) as Step
+const recover: Step = { type: 'recover' }
+const declare = (isDown: boolean): Step => ({ type: 'declare', isDown })
+const runsShop = [push(shop, 0), podOf('shop', shop, 0)]
+const runsWeb = [push(web, 0), podOf('shop', web, 0)]
+const everyPod = (name: Tag, node = 1) => ['guest', 'shop'].map((namespace) => podOf(namespace, name, node))
+
+/** One history for each situation of the rules. Only the simulation has pods. */
+export const podSamples: Readonly<Record<string, readonly Step[]>> = {
+  'a deleted private tag leaves a namespace its other tags': [
+    ...runsShop,
+    push({ ...shop, tag: 'main' }, 1),
+    podOf('shop', { ...shop, tag: 'main' }, 0),
+    { type: 'delete', ...shop, tag: 'main' },
+    podOf('shop', { ...shop, tag: 'main' }, 1),
+    recover,
+    registry('failing'),
+    ...everyPod(shop),
+  ],
+  'a rotated secret and a refusal of all clients leave a namespace its image': [
+    ...runsShop,
+    podOf('shop', shop, 1, { isRevoked: true }),
+    registry('refusing'),
+    podOf('shop', shop, 0),
+    recover,
+    registry('unreachable'),
+    ...everyPod(shop),
+  ],
+  "a lasting limit gives every pod the cluster's build": [
+    ...runsWeb,
+    ...runsShop,
+    push(web, 1),
+    registry('limit'),
+    podOf('guest', web, 2, { policy: 'IfNotPresent' }),
+    ...everyPod(web),
+    ...everyPod(shop),
+  ],
+  ...Object.fromEntries(
+    (['blocked', 'locked'] as const).map((state) => [
+      `a public image that was ${state} before an outage is public after a healthy minute`,
+      [
+        ...runsWeb,
+        registry(state),
+        ...everyPod(web),
+        registry('failing'),
+        ...everyPod(web),
+        { type: 'wait', seconds: 85 },
+        recover,
+        registry('failing'),
+        ...everyPod(web, 2),
+      ] satisfies Step[],
+    ]),
+  ),
+  "only a declaration overrules an account's limit and a block": [
+    ...runsShop,
+    ...runsWeb,
+    ...(
+      [
+        ['account-limit', shop],
+        ['blocked', web],
+      ] as const
+    ).flatMap(([state, name]) => [
+      registry(state),
+      podOf('shop', name, 1),
+      declare(true),
+      ...everyPod(name),
+      declare(false),
+      podOf('shop', name, 2),
+    ]),
+  ],
+  "a pod's second secret gets the registry's build": [
+    ...runsWeb,
+    push(web, 1),
+    registry('locked'),
+    podOf('shop', web, 1, { hasStaleSecret: true }),
+  ],
+  "a pod's status tells broken storage from a refused secret": [
+    ...runsShop,
+    registry('broken-storage'),
+    podOf('shop', shop, 1, { isRevoked: true }),
+    ...everyPod(shop),
+  ],
+  'the pull policy decides whether a pod accepts a replaced build': [
+    ...runsWeb,
+    push(web, 1),
+    registry('quota'),
+    podOf('guest', web, 1),
+    podOf('guest', web, 1, { policy: 'IfNotPresent' }),
+  ],
+}
+
+/** A job with a wrong password follows another job's pull. */
+export const hostSample: readonly Step[] = [
+  ...pullPrivate,
+  ...heldWeb,
+  ...(['anonymous-limit', 'failing', 'limit', 'broken-tokens'] as const).flatMap((state) => [
+    registry(state),
+    { ...pull(shop, 1, true), isRevoked: true },
+    pull(web, 1),
   ]),
 ]

@@ -1,10 +1,13 @@
 import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { STATUS_CODES } from 'node:http'
 import { join } from 'node:path'
 import { readHostsSnapshot } from '../../../../../lib/adapters/hosts-toml/hosts-snapshot.ts'
 import { renderHostsToml } from '../../../../../lib/adapters/hosts-toml/hosts-toml.ts'
 import { mirrorAccess } from '../../../../../lib/adapters/hosts-toml/mirror-access.ts'
 import { upstreamHosts } from '../../../../../lib/adapters/hosts-toml/upstream-hosts.ts'
 import { toStoreImage } from '../../../../../lib/adapters/stores/containerd/listing.ts'
+import { RequestFailure, UpstreamConnections } from '../../../../../lib/adapters/upstream/connections.ts'
+import { RegistryClient } from '../../../../../lib/adapters/upstream/registry-client.ts'
 import { parseConfig } from '../../../../../lib/base/config/config-file.ts'
 import { parseRegistries } from '../../../../../lib/base/config/registries-file.ts'
 import { accessSettings, tagRules } from '../../../../../lib/base/config/tag-policy.ts'
@@ -16,15 +19,17 @@ import { parseManifest } from '../../../../../lib/base/core/manifest.ts'
 import { secondEntryHeader, secondEntryPath } from '../../../../../lib/base/core/mirror-header.ts'
 import { userIdOf } from '../../../../../lib/base/core/pods.ts'
 import { parseReference } from '../../../../../lib/base/core/reference.ts'
+import { type EndpointProbe, impossibleDigest } from '../../../../../lib/base/core/tag-check.ts'
+import { StandaloneHost } from '../../../../../lib/node/standalone-host.ts'
 import { installedSettings } from '../../../../support/installed.ts'
 import type { PlatformImage, TestBlob } from '../../../../support/oci-image.ts'
 import { tempFolder } from '../../../../support/temp-folder.ts'
-import { ObservedClient, settled } from '../../observed-client.ts'
 import { registries, startNodes } from '../simulated-nodes.ts'
 import { SimulatedStore } from '../simulated-store.ts'
-import type { ContractWorld } from './run.ts'
-import type { Endpoints } from './steps.ts'
-import { hostsOf, page, startUpstreams } from './upstreams.ts'
+import { startVirtualTime } from '../virtual-time.ts'
+import type { Endpoints, Installation } from './steps.ts'
+import { page, startUpstreams, type Upstreams } from './upstreams.ts'
+import type { ContractWorld } from './world.ts'
 
 const [registry] = registries
 const plan = parseRegistries(`mirrors: {${registry}: {}}`, 'registries.yaml')
@@ -33,19 +38,71 @@ const announcedMs = 6000
 const importLabels = { [imageLabels.importedFrom]: pluginSource }
 const pathOf = (name: string) => `${registry}/${parseReference(name).repository}`
 
-/** Nodes in this process. Containerd and the import plugin are simulated by the names and labels that they write. */
-export async function startSimulatedContract(
+const settingsOf = (installation: Installation) =>
+  ({
+    kubernetes: installedSettings,
+    hosts: {},
+    'trusting-hosts': { public: { duringOutage: true } },
+  })[installation]
+
+function replace<T extends object, K extends keyof T>(target: T, key: K, value: T[K]): Disposable {
+  const original = target[key]
+  target[key] = value
+  return { [Symbol.dispose]: () => void Object.assign(target, { [key]: original }) }
+}
+
+/** Passes Starling's requests to the registries without a socket, so that they take only virtual time. */
+const connectInMemory = (upstreams: Upstreams) =>
+  replace(UpstreamConnections.prototype, 'send', async (url, { method, headers, onConnect }) => {
+    const host = upstreams.hostAt(url.href)
+    const request = {
+      method,
+      url: url.pathname + url.search,
+      headers: { 'user-agent': 'starling', ...(headers as object) },
+    }
+    onConnect?.()
+    const response = host && (await upstreams.handle(host, request))
+    if (response === undefined)
+      throw new RequestFailure('unreachable', 'ECONNRESET', `${url.host} closes connections`)
+    return method === 'HEAD' ? { ...response, body: Buffer.alloc(0) } : response
+  })
+
+/** Containerd's pull of a digest that cannot exist. */
+const probeOf =
+  (upstreams: Upstreams): EndpointProbe =>
+  async ({ repository }, { url }) => {
+    const host = upstreams.hostAt(url)
+    const request = { method: 'HEAD', url: `/v2/${repository}/manifests/${impossibleDigest}`, headers: {} }
+    const { status = 503 } = (host && (await upstreams.handle(host, request))) ?? {}
+    if (status === 200) return 'page'
+    return status === 429 || status >= 500 ? 'failed' : 'responded'
+  }
+
+/** The words in which containerd reports a host's response to a HEAD request. */
+function errorOf(status: number, url: string): string {
+  if (status === 401) return 'pull access denied, repository does not exist or may require authorization'
+  if (status === 404) return 'not found'
+  return `unexpected status from HEAD request to ${url}: ${status} ${STATUS_CODES[status]}`
+}
+
+/** Nodes in this process and in virtual time. Containerd and the import plugin are simulated by the names and labels that they write. */
+export async function startSimulatedContract({
   hasSecondEntry = true,
-): Promise<ContractWorld & AsyncDisposable> {
+  installation = 'kubernetes' as Installation,
+} = {}): Promise<ContractWorld & AsyncDisposable> {
   const cleanup = new AsyncDisposableStack()
   const upstreams = cleanup.use(await startUpstreams())
   const dir = cleanup.use(await tempFolder('contract')).path
   const certsDir = join(dir, 'certs.d')
   await mkdir(join(certsDir, registry), { recursive: true })
-  const config = parseConfig(JSON.stringify({ ...installedSettings, certsDir }), 'config.yaml', {
-    hostname: 'node',
-  })
-
+  const store = { type: 'containerd', socket: join(dir, 'containerd.sock') }
+  const text = JSON.stringify({ ...settingsOf(installation), certsDir, store })
+  const config = parseConfig(text, 'config.yaml', { hostname: 'node' })
+  const time = cleanup.use(startVirtualTime())
+  const hasPods = installation === 'kubernetes'
+  cleanup.use(connectInMemory(upstreams))
+  // The real check examines this machine's files.
+  cleanup.use(replace(StandaloneHost.prototype, 'check', async () => !hasPods))
   const mirror = { url: mirrorAccess(config).url }
 
   async function load(endpoints: Endpoints) {
@@ -56,30 +113,26 @@ export async function startSimulatedContract(
       ...accessSettings(config, () => snapshot),
       tagRules: tagRules(config, plan, () => snapshot),
     }
-    return { ...config, ...rules, endpoints, file, hosts: await upstreamHosts(config, plan, registry) }
+    // The last host is the registry itself, although its address is not the registry's name.
+    const hosts = (await upstreamHosts(config, plan, registry))?.map((host) =>
+      upstreams.hostAt(host.url) === 'registry' ? { ...host, namespace: undefined } : host,
+    )
+    return { ...config, ...rules, endpoints, file, hosts }
   }
 
   let settings = await load('registry')
   /** The builds that each name has had as an import, the current one last. */
   const imports = new Map<string, Digest[]>()
-  const client = cleanup.use(new ObservedClient(async () => settings.hosts))
-  // The virtual clock cannot delay a real request.
-  const checkTag = client.checkTag.bind(client)
-  client.checkTag = async (...check) =>
-    upstreams.state.registry === 'slow'
-      ? { state: 'undecided', problem: 'slow', isLate: true }
-      : checkTag(...check)
+  const clientOf = () =>
+    cleanup.use(
+      new RegistryClient(async () => settings.hosts, { probe: probeOf(upstreams), clock: time.clock }),
+    )
   let stopped: number | undefined
+  const importedDigest = (name: string) => imports.get(name)?.at(-1)
   const nodes = cleanup.use(
-    await startNodes(
-      () => settings,
-      dir,
-      client,
-      (name) => imports.get(name)?.at(-1),
-    ),
+    await startNodes(() => settings, dir, clientOf, { importedDigest, time, hasPods }),
   )
   let stagedCount = 0
-  let podCount = 0
 
   function setName(
     store: SimulatedStore,
@@ -97,7 +150,7 @@ export async function startSimulatedContract(
     node: number | 'control',
     repository: string,
     reference: string,
-    hasCredentials: boolean,
+    client: { hasCredentials: boolean; isRevoked: boolean; error?: string },
     role: 'resolve' | 'manifest' | 'blob',
   ) {
     const target = isDigest(reference)
@@ -111,14 +164,17 @@ export async function startSimulatedContract(
     for (const host of [...hosts, server]) {
       const { url = '', headers = {}, capabilities = ['pull'] } = host ?? {}
       if (!capabilities.some((name) => name === 'pull')) continue
-      const upstream = hostsOf(settings.endpoints).find(
-        (one) => upstreams.urlOf(one) === URL.parse(url)?.origin,
-      )
+      const upstream = upstreams.hostAt(url)
       if (upstream !== undefined) {
-        const request = () => upstreams.respond(upstream, { repository, reference, hasCredentials, role })
+        const request = () => upstreams.respond(upstream, { repository, reference, ...client, role })
         const first = request()
         const found = first === 503 && host === server ? request() : first
         if (typeof found !== 'number') return found
+        const manifestUrl = `${upstreams.urlOf(upstream)}/v2/${repository}/manifests/${reference}`
+        const isCut = upstreams.state.registry === 'unreachable'
+        client.error = isCut
+          ? `failed to do request: Head "${manifestUrl}": EOF`
+          : errorOf(found, manifestUrl)
       } else if (url.startsWith(mirror.url) && node !== 'control' && node !== stopped) {
         const entry = url.endsWith(secondEntryPath) ? 'second' : secondEntryHeader in headers && 'first'
         const digest = await nodes.node(node).request(registry, { ...query, ...(entry && { entry }) })
@@ -129,37 +185,29 @@ export async function startSimulatedContract(
     return undefined
   }
 
-  const pull: ContractWorld['pull'] = async (node, name, hasSecret, { namespace, isRevoked } = {}) => {
-    const hasCredentials = hasSecret && !isRevoked
+  const pull: ContractWorld['pull'] = async (node, name, hasSecret, { isRevoked = false, onError } = {}) => {
+    const client = { hasCredentials: hasSecret && !isRevoked, isRevoked: hasSecret && isRevoked, error: '' }
+    const fail = (step: string) =>
+      void onError?.(`failed to pull and unpack image "${name}": ${step}: ${client.error}`)
     const store = node === 'control' ? new SimulatedStore() : nodes.node(node).store
-    const pod = {
-      uid: `pod-${++podCount}`,
-      pullSecrets: ['pull'],
-      isFinished: false,
-      images: [{ name, isAwaited: true }],
-    }
-    store.pods = namespace === undefined ? [] : [{ ...pod, namespace, name: 'pod', pullErrors: [] }]
     const { repository, tag = '', digest } = parseReference(name)
-    const target = (await fetch(node, repository, digest ?? tag, hasCredentials, 'resolve'))?.descriptor
-      .digest
-    // The other nodes learn of a refusal.
-    if (target === undefined)
-      return namespace && node !== 'control' ? announce().then(() => undefined) : undefined
+    const target = (await fetch(node, repository, digest ?? tag, client, 'resolve'))?.descriptor.digest
+    if (target === undefined) return fail(`failed to resolve reference "${name}"`)
     if (target === page.descriptor.digest) {
       const claim = { lost: [], isPage: true }
       if (node !== 'control')
         await nodes
           .node(node)
           .request(registry, { target: { kind: 'digest', repository, digest: target }, claim })
-      return undefined
+      return fail('failed to unpack image')
     }
     const parts = [target]
     for (const part of parts) {
       const stored = store.data.get(part)
       const blob = stored
         ? blobOf(part, stored)
-        : await fetch(node, repository, part, hasCredentials, part === target ? 'manifest' : 'blob')
-      if (blob === undefined) return undefined
+        : await fetch(node, repository, part, client, part === target ? 'manifest' : 'blob')
+      if (blob === undefined) return fail('failed to copy')
       await store.write(blob, pathOf(name))
       if (part === target) parts.push(...(parseManifest(store.data.get(part) as Uint8Array)?.children ?? []))
     }
@@ -167,9 +215,10 @@ export async function startSimulatedContract(
     return parts[1]
   }
 
-  async function announce(): Promise<void> {
-    for (let passedMs = 0; passedMs < announcedMs; passedMs += 1000) await nodes.pass(1000)
+  async function pass(durationMs: number): Promise<void> {
+    for (let passedMs = 0; passedMs < durationMs; passedMs += 1000) await nodes.pass(1000)
   }
+  const announce = () => pass(announcedMs)
 
   async function complete(node: number, name: string, image: PlatformImage): Promise<void> {
     const { digest } = image.root
@@ -189,14 +238,24 @@ export async function startSimulatedContract(
   return {
     registry,
     upstreams,
+    installation,
     async setEndpoints(endpoints) {
       settings = await load(endpoints)
     },
     pull: (node, ...rest) =>
-      pull(node, ...rest).finally(() => {
+      time.run(pull(node, ...rest)).finally(() => {
         if (node !== 'control') nodes.node(node).store.collectGarbage()
-        return settled(client.probes)
       }),
+    kubelet: {
+      setPod(node, pod) {
+        nodes.node(node).store.pods = pod === undefined ? [] : [pod]
+      },
+      present(node, name) {
+        const { images, blobs } = nodes.node(node).store
+        const target = images.get(name)?.target
+        return target && blobs.get(target)?.children?.[0]
+      },
+    },
     async run(node, image) {
       const atMs = nodes.clock.wallMs()
       const [user] = nodes
@@ -264,8 +323,13 @@ export async function startSimulatedContract(
         await whileStopped?.()
         stopped = undefined
       }),
-    images: async (node) => (await nodes.node(node).views.listImages({})).items,
-    backOff: () => nodes.pass(10_000),
+    images: async (node) => (await time.run(nodes.node(node).views.listImages({}))).items,
+    explain: (node, name) => time.run(nodes.node(node).explain(name)),
+    async declare(isDown) {
+      await nodes.node(0).declare?.({ registry, forMs: isDown ? 3_600_000 : 0 })
+      await announce()
+    },
+    pass,
     until: nodes.until,
     [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
   }

@@ -16,7 +16,7 @@ export const builds = { archive: 3, hotfix: 4, preloaded: 5, restricted: 6 } as 
 export type Endpoints = 'registry' | 'cache' | 'mirror' | 'lacking' | 'none'
 
 /** `broken-tokens`: the token service responds 401. `quota`: HEAD succeeds, and a manifest's GET gives 429. */
-const outages = ['failing', 'unreachable', 'broken-tokens', 'forbidden', 'quota'] as const
+const failures = ['failing', 'unreachable', 'broken-tokens', 'forbidden', 'quota'] as const
 /**
  * Containerd still succeeds, or does with credentials. `hidden`: only Starling cannot connect. `hiccup`: Starling's requests and
  * containerd's first give 503. `slow`: Starling's request for a tag takes longer than it waits.
@@ -27,7 +27,17 @@ const obstacles = ['hidden', 'anonymous-limit', 'hiccup', 'slow'] as const
  * `stalled`: the registry fails after a long silence, and the cache before it is slow.
  */
 type SampleState = 'maintenance' | 'hidden-page' | 'stalled'
-export type RegistryState = 'up' | (typeof outages | typeof obstacles)[number] | SampleState
+/**
+ * `limit`: every request gives 429, and with `account-limit` only those after a login. `broken-storage`: every authorized request gives
+ * 503. `locked`: public repositories need credentials. `refusing`: no credentials suffice. `blocked`: every manifest gives 412.
+ */
+const denials = ['limit', 'account-limit', 'broken-storage', 'locked', 'refusing', 'blocked'] as const
+export type RegistryState = 'up' | (typeof failures | typeof obstacles | typeof denials)[number] | SampleState
+/** The registry fails for every client, before any login. */
+export const outages: readonly RegistryState[] = ['failing', 'unreachable', 'maintenance', 'stalled']
+
+/** `hosts` have no kubelet. `trusting-hosts` also set `public.duringOutage: true`. */
+export type Installation = 'kubernetes' | 'hosts' | 'trusting-hosts'
 
 export interface Tag {
   readonly repository: Repository
@@ -44,10 +54,31 @@ export type Pull = (Tag | Build) & {
   readonly hasCredentials: boolean
   /** With `hasCredentials`: the registry refuses them. */
   readonly isRevoked?: boolean
+  /** The pod lists a further secret first, which the registry refuses. */
+  readonly hasStaleSecret?: boolean
+  /** Default: `Always`. */
+  readonly policy?: 'IfNotPresent'
+  /** The registry limits every request until the first back-off. */
+  readonly isBrieflyLimited?: boolean
+  /** An operator runs `explain` first. */
+  readonly isExplained?: boolean
   /** The namespace of the pod. Without one, the API server lists no pod. */
   readonly namespace?: string
   /** The pod is deleted before the kubelet's retry. */
   readonly isAbandoned?: boolean
+}
+
+export interface Secret {
+  readonly name: string
+  readonly isValid: boolean
+}
+
+/** The pod's pull secrets, in the kubelet's order. */
+export function secretsOf({ hasCredentials, isRevoked, hasStaleSecret }: Pull): Secret[] {
+  return [
+    ...(hasStaleSecret ? [{ name: 'stale', isValid: false }] : []),
+    ...(hasCredentials ? [{ name: 'pull', isValid: !isRevoked }] : []),
+  ]
 }
 
 /** A `refused` import deletes its staged name, and an `interrupted` one leaves it. */
@@ -77,6 +108,11 @@ export type Step =
   /** The kubelet's garbage collection. */
   | (Build & { readonly type: 'evict'; readonly node: number })
   | { readonly type: 'registry'; readonly state: RegistryState }
+  /** The registry works for a minute. */
+  | { readonly type: 'recover' }
+  | { readonly type: 'wait'; readonly seconds: number }
+  /** `starling outage`, or its `--end`. */
+  | { readonly type: 'declare'; readonly isDown: boolean }
   | { readonly type: 'endpoints'; readonly endpoints: Endpoints }
   /** `fill` fills one node's disk, and frees those of the others. */
   | { readonly type: 'restart' | 'fill'; readonly node: number }
@@ -167,7 +203,7 @@ export function* randomTagSteps(rng: Rng): Generator<Step> {
     else if (chance < 0.51) yield { type: 'push', ...name, build: pick([0, 1, 1, 2, 2, builds.restricted]) }
     else if (chance < 0.75) {
       isUp = !isUp && rng.next() < 0.7
-      yield { type: 'registry', state: isUp ? 'up' : pick([...outages, ...obstacles]) }
+      yield { type: 'registry', state: isUp ? 'up' : pick([...failures, ...obstacles]) }
     } else if (chance < 0.81) yield { type: 'load', ...name, node, by: pick(['ctr', 'k3s'] as const) }
     else if (chance < 0.87) yield { type: 'unload', ...name, node }
     else if (chance < 0.93) yield { type: 'bypass', ...name, node, isPurged: rng.next() < 0.3 }
@@ -196,7 +232,7 @@ export function* randomKeepSteps(rng: Rng): Generator<Step> {
         yield { type: 'evict', repository, build, node }
     } else if (chance < 0.8) {
       isUp = !isUp
-      yield { type: 'registry', state: isUp ? 'up' : pick(outages) }
+      yield { type: 'registry', state: isUp ? 'up' : pick(failures) }
     } else yield { type: pick(['fill', 'restart'] as const), node: pick([0, 1, 2]) }
   }
 }
@@ -210,5 +246,65 @@ export function* randomNamespaceSteps(rng: Rng): Generator<Step> {
     else
       for (const namespace of ['shop', 'bank', 'guest'].filter(() => rng.next() < 0.7))
         yield { ...own, namespace, hasCredentials: own.hasCredentials && namespace !== 'guest' }
+  }
+}
+
+/**
+ * Workloads run two images, and the registry passes through several faults. After a healthy minute, the workloads pull again, in an
+ * outage or without one. That repeats.
+ */
+export function* randomFaultSteps(rng: Rng, installation: Installation): Generator<Step> {
+  const pick = <T>(choices: readonly T[]) => choices[Math.floor(rng.next() * choices.length)] as T
+  const sometimes = <T>(chance: number, value: T) => (rng.next() < chance ? value : undefined)
+  const [focus, other] = rng.next() < 0.5 ? repositories : repositories.toReversed()
+  const names = [focus, focus, focus, other].map((repository) => ({ repository, tag: 'latest' }) as Tag)
+  const pods = [
+    { namespace: 'shop', hasCredentials: true },
+    { namespace: 'bank', hasCredentials: true, ...sometimes(0.5, { hasStaleSecret: true }) },
+    { namespace: 'guest', hasCredentials: false },
+  ]
+  const clients = installation === 'kubernetes' ? pods : [{ hasCredentials: true }, { hasCredentials: false }]
+  const pushed: Build[] = []
+  const push = (name: Tag): Step => {
+    const build = pushed.some(({ repository }) => repository === name.repository) ? pick([0, 1, 1, 2]) : 0
+    pushed.push({ repository: name.repository, build })
+    return { type: 'push', ...name, build }
+  }
+  const pull = (client = pick(clients), name: Tag | Build = pick(names)) =>
+    ({ type: 'pull', ...name, ...client, node: pick([0, 1]) }) as const
+  const oddPull = () => ({
+    ...pull(pick(clients), rng.next() < 0.15 ? pick(pushed) : pick(names)),
+    ...sometimes(0.15, { isRevoked: true }),
+    ...sometimes(0.2, { isExplained: true }),
+    ...sometimes(installation === 'kubernetes' ? 0.2 : 0, { policy: 'IfNotPresent' } as const),
+  })
+  function* disturbance(): Generator<Step> {
+    const chance = rng.next()
+    if (chance < 0.55) yield oddPull()
+    else if (chance < 0.7) yield push(pick(names))
+    else if (chance < 0.8) yield { type: 'evict', ...pick(pushed), node: pick([0, 1]) }
+    else if (chance < 0.9) yield { type: 'wait', seconds: pick([5, 30, 85]) }
+    else if (chance < 0.95) yield { type: 'restart', node: pick([0, 1, 2]) }
+    else yield { type: 'delete', ...pick(names) }
+  }
+  function* underFault(state: RegistryState, steps: Iterable<Step>): Generator<Step> {
+    const isDeclared = rng.next() < 0.15
+    yield { type: 'registry', state }
+    if (isDeclared) yield { type: 'declare', isDown: true }
+    yield* steps
+    if (isDeclared) yield { type: 'declare', isDown: false }
+  }
+  const faults = [...failures, ...denials, ...denials, 'anonymous-limit', 'hiccup', 'failing'] as const
+  for (const name of names.slice(-2)) yield* [push(name), pull(clients[0], name)]
+  for (;;) {
+    if (rng.next() < 0.6) yield push(pick(names))
+    if (rng.next() < 0.8) yield { ...pull(), ...sometimes(0.3, { isBrieflyLimited: true }) }
+    yield* disturbance()
+    for (let left = pick([1, 2, 2, 3]); left > 0; left--)
+      yield* underFault(pick(faults), [...disturbance(), ...disturbance()])
+    yield { type: 'recover' }
+    const pulls = clients.map((client) => pull(client))
+    yield* rng.next() < 0.25 ? pulls : underFault(pick(['failing', 'unreachable', 'limit'] as const), pulls)
+    yield rng.next() < 0.5 ? { type: 'recover' } : { type: 'registry', state: 'up' }
   }
 }

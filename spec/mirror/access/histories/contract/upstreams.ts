@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import { createServer, type IncomingHttpHeaders } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { buffer } from 'node:stream/consumers'
+import { buffer, text } from 'node:stream/consumers'
 import type { HostEntry, RegistryHosts } from '../../../../../lib/adapters/hosts-toml/host-entry.ts'
 import { withSecondEntry } from '../../../../../lib/adapters/hosts-toml/second-entry.ts'
 import { tagCheckMs } from '../../../../../lib/adapters/upstream/tag-check.ts'
@@ -44,8 +44,30 @@ export interface UpstreamRequest {
   readonly reference: string
   readonly role: 'resolve' | 'manifest' | 'blob'
   readonly hasCredentials: boolean
+  /** The token service refuses the password. */
+  readonly isRevoked?: boolean
   readonly isStarling?: boolean
 }
+
+interface Request {
+  readonly method?: string | undefined
+  /** The path and the query. */
+  readonly url?: string | undefined
+  readonly headers: IncomingHttpHeaders
+  readonly body?: string
+}
+
+interface Response {
+  readonly status: number
+  readonly headers: Record<string, string>
+  readonly body: Buffer
+}
+
+const responseOf = (status: number, headers = {}, body: Buffer = Buffer.alloc(0)): Response => ({
+  status,
+  headers: { 'content-length': `${body.length}`, ...headers },
+  body,
+})
 
 /** The hosts that containerd tries after Starling, in order. */
 export function hostsOf(endpoints: Endpoints): Host[] {
@@ -56,7 +78,7 @@ export function hostsOf(endpoints: Endpoints): Host[] {
  * A registry with bearer tokens, a pull-through cache that has its credentials, and a peer-to-peer mirror. Like Spegel, the
  * mirror serves what nodes have pulled to any client, and ignores the repository of a digest.
  */
-export async function startUpstreams(slowMs = 0) {
+export async function startUpstreams(slowMs = 3 * tagCheckMs) {
   const cleanup = new AsyncDisposableStack()
   /** By `repository reference`. The mirror has its digests under the empty repository. */
   const [published, mirrored] = [new Map<string, TestBlob>(), new Map<string, TestBlob>()]
@@ -81,79 +103,85 @@ export async function startUpstreams(slowMs = 0) {
     if (host === 'mirror')
       return mirrored.get(`${reference.includes(':') ? '' : repository} ${reference}`) ?? 404
     if (now === 'failing' || now === 'unreachable') return 503
+    if (now === 'limit') return 429
     if (now === 'hiccup' && (isStarling || !hasHiccuped)) {
       hasHiccuped ||= !isStarling
       return 503
     }
     if (now === 'broken-tokens' || now === 'forbidden') return now === 'forbidden' ? 403 : 401
-    if ((now === 'quota' && role === 'manifest') || (now === 'anonymous-limit' && !hasCredentials)) return 429
+    if (now === 'refusing' || request.isRevoked) return 401
+    const isLimited = now === (hasCredentials ? 'account-limit' : 'anonymous-limit')
+    if (isLimited || (now === 'quota' && role === 'manifest')) return 429
     const found = published.get(`${repository} ${reference}`)
-    const isPrivate = !repository.startsWith('open/') || restricted.has(found?.descriptor.digest)
-    return host === 'registry' && !hasCredentials && isPrivate ? 401 : (found ?? 404)
+    const isPrivate =
+      now === 'locked' || !repository.startsWith('open/') || restricted.has(found?.descriptor.digest)
+    if (host === 'registry' && !hasCredentials && isPrivate) return 401
+    if (now === 'broken-storage') return 503
+    return now === 'blocked' && found !== undefined && role !== 'blob' ? 412 : (found ?? 404)
   }
 
-  async function issueToken(request: IncomingMessage, response: ServerResponse) {
-    const form = new URLSearchParams((await buffer(request)).toString())
-    const isUser = request.headers.authorization === login || form.get('password') === pullSecret.password
-    const hasLogin = request.headers.authorization !== undefined || form.has('password')
+  function issueToken({ headers, body }: Request): Response {
+    const form = new URLSearchParams(body)
+    const isUser = headers.authorization === login || form.get('password') === pullSecret.password
+    const hasLogin = headers.authorization !== undefined || form.has('password')
     if (hasLogin) cost.logins += 1
-    if (state.registry === 'broken-tokens' || (hasLogin && !isUser)) response.writeHead(401).end()
-    else response.end(JSON.stringify({ access_token: isUser ? 'user' : 'anonymous' }))
+    if (state.registry === 'broken-tokens' || (hasLogin && !isUser)) return responseOf(401)
+    return responseOf(200, {}, Buffer.from(JSON.stringify({ access_token: isUser ? 'user' : 'anonymous' })))
   }
 
-  async function handle(host: Host, request: IncomingMessage, response: ServerResponse) {
-    const { url = '', headers, method, socket } = request
+  /** Resolves to undefined if the host closes the connection. */
+  async function handle(host: Host, request: Request): Promise<Response | undefined> {
+    const { url = '', headers, method } = request
     const isStarling = headers['user-agent']?.startsWith('starling') === true
     const query = new URL(url, 'http://host').searchParams
     const probe = [query.get('ns'), query.get('service')].find((name) => name && isProbeName(name))
     if (host === 'registry' && !isStarling) cost[probe ? 'probeRequests' : 'requests'] += 1
-    if (showsPage(host, isStarling)) {
-      response.writeHead(200, { 'content-type': 'text/html', 'content-length': pageText.length })
-      return void response.end(pageText)
-    }
+    if (showsPage(host, isStarling)) return responseOf(200, { 'content-type': 'text/html' }, pageText)
     const isStalled = state.registry === 'stalled'
     if (isStalled)
       await elapse(host === 'registry' ? tagCheckMs + 500 : slowCacheMs, "the registry's latency")
     const isCut = isStalled || state.registry === 'unreachable' || (state.registry === 'hidden' && isStarling)
-    if (host === 'registry' && isCut) return void socket.destroy()
-    if (url.startsWith('/token')) return issueToken(request, response)
+    if (host === 'registry' && isCut) return undefined
+    if (url.startsWith('/token')) return issueToken(request)
     const [, repository = '', kind, reference = ''] =
       /^\/v2\/(.+)\/(manifests|blobs)\/([^?]+)/.exec(url) ?? []
     const role = kind === 'blobs' ? 'blob' : method === 'HEAD' ? 'resolve' : 'manifest'
     const hasCredentials = headers.authorization === 'Bearer user'
     const needsToken =
-      host === 'registry' && headers.authorization === undefined && state.registry !== 'failing'
+      host === 'registry' &&
+      headers.authorization === undefined &&
+      !['failing', 'limit'].includes(state.registry)
     const found = needsToken
       ? 401
       : respond(host, { repository, reference, role, hasCredentials, isStarling })
-    response.setHeader('docker-distribution-api-version', 'registry/2.0')
+    const sent: Record<string, string> = { 'docker-distribution-api-version': 'registry/2.0' }
     const error = needsToken ? '' : ',error="insufficient_scope"'
     if (found === 401)
-      response.setHeader(
-        'www-authenticate',
-        `Bearer realm="${urls.get(host)}/token",service="${probe ?? 'registry'}"${error}`,
-      )
+      sent['www-authenticate'] =
+        `Bearer realm="${urls.get(host)}/token",service="${probe ?? 'registry'}"${error}`
     if (found === 401 && isStarling && !needsToken)
       refused.add(`${repository} ${published.get(`${repository} ${reference}`)?.descriptor.digest}`)
     // A registry's own 403 would withdraw its public images, whereas a firewall's must not.
-    if (found === 403 && state.registry === 'forbidden') response.setHeader('content-type', 'text/html')
-    if (typeof found === 'number') return void response.writeHead(found, { 'content-length': 0 }).end()
+    if (found === 403 && state.registry === 'forbidden') sent['content-type'] = 'text/html'
+    if (typeof found === 'number') return responseOf(found, sent)
     if (isStarling && !reference.includes(':')) {
       if (state.registry === 'slow') await elapse(slowMs, "the registry's latency")
       else checked.add(`${repository} ${reference}`)
     }
-    const { mediaType, digest, size } = found.descriptor
-    response.writeHead(200, {
-      'content-type': mediaType,
-      'content-length': size,
-      'docker-content-digest': digest,
-    })
-    response.end(method === 'HEAD' ? undefined : await buffer(found.bytes()))
+    const { mediaType, digest } = found.descriptor
+    const described = { ...sent, 'content-type': mediaType, 'docker-content-digest': digest }
+    return responseOf(200, described, await buffer(found.bytes()))
   }
 
   const urls = new Map<Host, string>()
   for (const host of hostNames) {
-    const server = createServer((request, response) => void handle(host, request, response))
+    const server = createServer(async (request, response) => {
+      const { method, url, headers, socket } = request
+      const body = await text(request).catch(() => '')
+      const sent = await handle(host, { method, url, headers, body })
+      if (sent === undefined) socket.destroy()
+      else response.writeHead(sent.status, sent.headers).end(sent.body)
+    })
     await once(server.listen(0, '127.0.0.1'), 'listening')
     cleanup.defer(() => server.close().closeAllConnections())
     urls.set(host, `http://127.0.0.1:${(server.address() as AddressInfo).port}`)
@@ -162,6 +190,8 @@ export async function startUpstreams(slowMs = 0) {
   return {
     state,
     respond,
+    handle,
+    hostAt: (url: string) => hostNames.find((host) => urls.get(host) === URL.parse(url)?.origin),
     /** Returns the cost, which grows until the next call. */
     beginPull(): PullCost {
       cost = { requests: 0, logins: 0, probeRequests: 0 }
