@@ -36,7 +36,7 @@ interface Parts {
   readonly catalog: CatalogService
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
   readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
-  readonly notes: Pick<TagNotes, 'of'>
+  readonly notes: Pick<TagNotes, 'of' | 'isOwn'>
   readonly hints: Pick<OutageHints, 'declared'>
   readonly attempts: Pick<PullAttempts, 'refusalOf' | 'hasTriedAll'>
   readonly isStillLimited: (name: PulledName) => Promise<boolean>
@@ -67,6 +67,8 @@ export function createOutages(
     hasRun: userRecords(catalog, settings, clock),
     buildsIn: ({ registry, repository }) =>
       hasRecords(settings()) ? catalog.builds(registry, repository) : [],
+    isOwn: ({ registry, repository, reference: tag }, digest) =>
+      notes.isOwn({ registry, repository, tag }, digest),
     taggedMs({ registry, repository, reference: tag }, digest) {
       if (isDigest(tag)) return undefined
       const [name, mark] = [{ registry, repository, tag }, tagMark({ registry, repository, digest }, tag)]

@@ -40,3 +40,22 @@ for (const [cause, status, login] of [
     using _ = cluster.outage()
     for (const node of [b, a]) assert.equal(await pullIn(node, 'shop', image), image.config.digest)
   })
+
+it("a namespace with only an older build does not move a node's tag back", async () => {
+  using pods = new DisposableStack()
+  async function run(node: TestNode, namespace: string, image: PushedImage): Promise<void> {
+    assert.equal(await pullIn(node, namespace, image), image.config.digest)
+    pods.use(node.schedule(image, namespace)).start()
+    using _ = cluster.outage()
+    await becomes(() => pullIn(node, namespace, image), image.config.digest)
+  }
+  const old = await cluster.registry.push('private/moving:1')
+  await run(a, 'test', old)
+  const next = await cluster.registry.push('private/moving:1')
+  await run(b, 'prod', next)
+  using _ = cluster.outage()
+  assert.deepEqual(
+    [await pullIn(b, 'test', old), await pullIn(b, 'prod', next), await pullIn(a, 'test', old)],
+    ['failed', next.config.digest, old.config.digest],
+  )
+})

@@ -25,6 +25,8 @@ export interface UseRecords {
   hasRun(build: BlobName, userId?: string): boolean
   /** The builds that live nodes hold in a repository. */
   buildsIn(name: PulledName): readonly Digest[]
+  /** Whether this node has the build under the tag. */
+  isOwn(name: PulledName, digest: Digest): boolean
   /** When a tag was last known to name a build. Undefined if it never was. */
   taggedMs(name: PulledName, digest: Digest): number | undefined
 }
@@ -208,6 +210,11 @@ export class NamespaceAccess {
     if (unknown !== undefined) return blockedBy('no-record', unknown)
     const exceeded = users.find(({ wanted }) => this.#areOlder(name, wanted, digest))?.waiter
     if (exceeded !== undefined && isPrivate(digest)) return blockedBy('other-build', exceeded)
+    // The pull would move the node's tag back, for every pod that restarts here.
+    const own = builds.find((build) => records.isOwn(name, build) && this.#byAge(name, digest, build) < 0)
+    const behind =
+      own && (users.find(({ wanted }) => this.#areOlder(name, wanted, own))?.waiter ?? waiting[0])
+    if (behind !== undefined) return blockedBy('older-build', behind)
 
     return this.#conclude({ digest, ...name }, { proof, waiting, isPull, podRecords })
   }

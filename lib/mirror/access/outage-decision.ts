@@ -26,6 +26,7 @@ export type OutageProof =
  * - `untried`: it will, once the kubelet has tried all of the pod's credentials.
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
  * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
+ * - `older-build`: `pod` waits, but this node has a newer build of the tag than its namespace has run.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
  * - `no-pod`: no pod waits for a build that it has run, and that a node can serve. `lacks` is set if a pod does wait.
  */
@@ -40,7 +41,7 @@ export type NamespaceDecision =
   | { readonly state: 'unproven' | 'untried' }
   | { readonly state: 'no-pod'; readonly lacks?: 'record' | 'build'; readonly isAirGapped?: true }
 
-type Blocking = 'no-record' | 'other-build' | 'not-failing'
+type Blocking = 'no-record' | 'other-build' | 'older-build' | 'not-failing'
 
 export const noPod = { state: 'no-pod' } as const
 export const blockedBy = (state: Blocking, { namespace, name }: PodFacts) => ({
@@ -64,6 +65,11 @@ export function obstacleOf(
       return blocks(decision.pod, 'it has no record for the repository')
     case 'other-build':
       return blocks(decision.pod, 'no node serves its older build')
+    case 'older-build':
+      return {
+        ...blocks(decision.pod, 'its namespace has run only an older build than the one on this node'),
+        fix: "move that pod to a node without the newer build, or name its build's digest in it",
+      }
     case 'not-failing':
       return {
         reason: `the pod ${decision.pod} blocks it, because its status has no server error`,

@@ -45,6 +45,8 @@ export interface Situation {
   readonly facts?: ImageFacts
   /** The builds that each namespace has run. */
   readonly ran?: Readonly<Record<string, readonly Digest[]>>
+  /** The build that the node has under the tag. */
+  readonly own?: Digest
   readonly entry?: MirrorEntry | 'only'
   readonly hasNoEndpoint?: boolean
   readonly failsForContainerd?: boolean
@@ -91,6 +93,7 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
         Object.entries(ran).some(
           ([name, builds]) => (id ?? idOf(name)) === idOf(name) && builds.includes(build.digest),
         ),
+      isOwn: (_, build) => build === situation.own,
       buildsIn: () => [...tagged, untagged],
       taggedMs: (name, build) =>
         name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,

@@ -29,6 +29,14 @@ for (const [title, pods, situation, expected] of [
     { ran: both },
     { digest: newer },
   ],
+  ...[[pod('shop')], [pod('bank'), pod('shop')]].map((pods): [string, object[], Situation, object] => [
+    `a node's tag goes back to no older build for ${pods.length} waiting pods, even in a declared outage`,
+    pods,
+    { ran: both, own: newer, isDeclared: true },
+    { state: 'older-build', pod: 'shop/api' },
+  ]),
+  ["a node's tag moves on to a newer build", [pod('bank')], { ran: both, own: digest }, { digest: newer }],
+  ["a node's own build is served again", [pod('shop')], { ran: both, own: digest }, { digest }],
   [
     'namespaces that wait together get the oldest of their builds',
     [pod('bank'), pod('shop')],
