@@ -10,6 +10,7 @@ import { LimitedUsers } from '../access/limited-users.ts'
 import {
   containerListingMs,
   hasFailedPull,
+  isSameName,
   listingMs,
   mayRestart,
   type PulledName,
@@ -50,11 +51,22 @@ interface PullingPods {
   readonly unreported: readonly PodFacts[]
 }
 
+/** Under a rate limit, only a pod without secrets that accepts any build skips the first back-off. */
+const awaitsRetry = ({ pullSecrets, images }: PodFacts, name: PulledName) =>
+  pullSecrets.length > 0 ||
+  images.some(
+    (image) =>
+      isSameName(image.name, name) !== false && !['IfNotPresent', 'Never'].includes(image.pullPolicy ?? ''),
+  )
+
+/** All pods without secrets pull with their node's credentials, so they count as one set of secrets. */
+const secretsOf = (pod: PodFacts) => (pod.pullSecrets.length > 0 ? userIdOf(pod) : 'none')
+
 /** Feeds containerd's requests and the node's pods to the model in `rules/retries.ts`, which has one record for each image name. */
 export class PullAttempts {
   readonly #options: PullAttemptsOptions
   readonly #records = createLru<string, { name: PulledName; attempts: AttemptRecord }>(maxNames)
-  /** The number of secrets that each user has tried before its retry. */
+  /** The number of secrets that have been tried before a retry, by `secretsOf`. */
   readonly #limited: LimitedUsers<number>
   /** After a list of the pods has timed out, another request would delay each further secret by the same time. */
   #nextListingMs = Number.NEGATIVE_INFINITY
@@ -106,12 +118,12 @@ export class PullAttempts {
     const isLimited = this.#options.isLimited(registry) && this.refusalOf(name) === undefined
     if (isLimited && pulling && (await this.#endsWithoutBackOff(name, pulling))) return true
     // Under a limit, a pod without secrets gives up any second credential of its node.
-    const mayHaveMore = (pod: PodFacts) => !isLimited || pod.pullSecrets.length > 0
+    const mayHaveMore = (pod: PodFacts) => !isLimited || awaitsRetry(pod, name)
     // If a pod's status does not show its wait yet, only the timing of the attempts can identify a retry.
     const isStatusLate = pods?.waiting.length === 0 && pods.unreported.some(mayHaveMore)
     const known = isStatusLate ? undefined : pulling
     const waiting = known?.map((pod) => ({ userId: userIdOf(pod), hasFailed: hasFailedPull(pod, name) }))
-    const isNewlyLimited = isLimited && !waiting?.some(({ userId }) => this.#limited.get(registry, userId))
+    const isNewlyLimited = isLimited && !known?.some((pod) => this.#limited.get(registry, secretsOf(pod)))
     const attempts = this.#attemptsOf(name)
     const users = retryingUsers(attempts, {
       waiting,
@@ -129,14 +141,14 @@ export class PullAttempts {
    * those attempts, so a second replica's retry must not lower the number.
    */
   #countSecrets(registry: string, pod: PodFacts, { withheld }: AttemptRecord): void {
-    const tried = Math.min(pod.pullSecrets.length, withheld.length || Infinity)
-    const known = this.#limited.get(registry, userIdOf(pod)) ?? 0
-    this.#limited.add(registry, userIdOf(pod), Math.max(known, tried))
+    const tried = Math.min(pod.pullSecrets.length || 1, withheld.length || Infinity)
+    const known = this.#limited.get(registry, secretsOf(pod)) ?? 0
+    this.#limited.add(registry, secretsOf(pod), Math.max(known, tried))
   }
 
   /** Under a limit, a pull needs no back-off if it is known how many secrets it tries, and the last of them has just failed. */
   async #endsWithoutBackOff(name: PulledName, pulling: readonly PodFacts[]): Promise<boolean> {
-    const userIds = pulling.filter(({ pullSecrets }) => pullSecrets.length > 0).map(userIdOf)
+    const userIds = pulling.filter((pod) => awaitsRetry(pod, name)).map(secretsOf)
     const counts = new Map(userIds.map((id) => [id, this.#limited.get(name.registry, id) ?? Infinity]))
     if (counts.size === 0) return true
     if (this.#attemptsOf(name).streak + 1 < Math.max(...counts.values())) return false

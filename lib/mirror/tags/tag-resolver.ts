@@ -197,8 +197,9 @@ export class TagResolver {
     // Starling lacks. The second check tells these cases apart, because it lets containerd probe the host.
     const isUnverified = check.state === 'undecided' && !check.isLate && recheck !== undefined
     const known = isUnverified ? await within(tagCheckMs, recheck(name)).catch(() => check) : check
+    // Even without a login, a rate limit may end before the kubelet's retry.
     return (
-      mayDependOnCredentials(known, attempts.hasTimedOut(pulled)) &&
+      (known.limit !== undefined || mayDependOnCredentials(known, attempts.hasTimedOut(pulled))) &&
       !(await attempts.hasTriedAll(pulled, 'page' in known))
     )
   }

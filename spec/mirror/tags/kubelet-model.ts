@@ -31,7 +31,7 @@ export function createNode({ listsPods = false, tryMs = 100, isLimited = false, 
     uid,
     pullSecrets: namespace === 'anonymous' ? [] : ['secret'],
     isFinished: false,
-    images: [{ name: 'r.test/app:1', isAwaited: true, hasFailed }],
+    images: [{ name: 'r.test/app:1', isAwaited: true, hasFailed, pullPolicy: 'IfNotPresent' }],
     pullErrors: [],
   })
   const listPods = async () => [

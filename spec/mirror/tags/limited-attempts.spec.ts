@@ -15,6 +15,29 @@ describe('under a rate limit', () => {
     assert.deepEqual([await attempt(false), await attempt(true)], [undefined, 'registry'])
   })
 
+  for (const policy of [{ pullPolicy: 'Always' }, {}])
+    it(`with the policy ${Object.values(policy)[0] ?? 'unknown'}, only a node's first pod without secrets waits for its retry`, async () => {
+      const { state, attempt, factsOf } = createNode(limited)
+      function pull(pauseMs: number, namespace: string, hasFailed: boolean, isAccepted = false) {
+        const images = [{ name: 'r.test/app:1', isAwaited: true, hasFailed, ...policy }]
+        state.nowMs += pauseMs
+        state.others = [{ ...factsOf('pod', 'anonymous', hasFailed), namespace, images }]
+        return attempt(isAccepted)
+      }
+      assert.deepEqual(
+        [await pull(0, 'a', false), await pull(12_000, 'a', true, true)],
+        [undefined, 'registry'],
+      )
+      assert.deepEqual(
+        [await pull(60_000, 'a', false), await pull(12_000, 'a', true)],
+        [undefined, 'cluster'],
+      )
+      assert.deepEqual(
+        [await pull(60_000, 'b', false), await pull(301_000, 'b', false)],
+        ['cluster', undefined],
+      )
+    })
+
   it("a pod without pull secrets tries its node's credentials if the registry refuses for another reason", async () => {
     const { state, attempt, factsOf } = createNode({ listsPods: true })
     state.others = [factsOf('pod', 'anonymous', false)]

@@ -76,7 +76,10 @@ it('a pod of other images has no part in a pull', () => {
 
 it('the list of pods still counts if containerd hangs', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] })
-  const { state, attempt } = withPod({ images: [main], pullSecrets: [] }, [])
+  const { state, attempt } = withPod(
+    { images: [{ ...main, pullPolicy: 'IfNotPresent' }], pullSecrets: [] },
+    [],
+  )
   Object.assign(state, { running: new Promise(() => {}) })
   setImmediate(() => t.mock.timers.tick(containerListingMs))
   assert.equal(await attempt(false), 'cluster')
