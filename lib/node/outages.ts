@@ -25,7 +25,7 @@ import type { OutageHints } from '../mirror/tags/outage-hints.ts'
 import type { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { newest } from '../mirror/tags/rules/builds.ts'
 import type { TagNotes } from '../mirror/tags/tag-notes.ts'
-import type { PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
+import type { LastUse, PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
 
 export type OutageOptions = Pick<
   PeerNetworkOptions,
@@ -63,8 +63,12 @@ export function createOutages(
       file: declarationsFile(config.dataDir, log),
     }),
   )
+  let lastUseMs: LastUse | undefined
+  const followUses = (source: LastUse) => {
+    lastUseMs = source
+  }
   const records: UseRecords = {
-    hasRun: userRecords(catalog, settings, clock),
+    hasRun: userRecords(catalog, settings, clock, (build, userId) => lastUseMs?.(build, userId)),
     buildsIn: ({ registry, repository }) =>
       hasRecords(settings()) ? catalog.builds(registry, repository) : [],
     isOwn: ({ registry, repository, reference: tag }, digest) =>
@@ -128,7 +132,7 @@ export function createOutages(
       builds.chooseAmong(tagOf(name), digests, (digest) => (records.taggedMs(name, digest) ?? 0) / 1000),
     manifestUrls: (image, isReported) => decidingUrls(image, isReported, client, images.witnesses),
   })
-  return { namespaces, declarations }
+  return { namespaces, declarations, followUses }
 }
 
 /** The action `outage-declare` of the ops API. It takes `{ registry, forMs }` or nothing, and returns all declarations. */

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { maxKeptUsers } from '../../lib/base/core/kept-image.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes } from './harness/features.ts'
 import type { TestNode } from './harness/node.ts'
@@ -58,4 +59,14 @@ it("a namespace with only an older build does not move a node's tag back", async
     [await pullIn(b, 'test', old), await pullIn(b, 'prod', next), await pullIn(a, 'test', old)],
     ['failed', next.config.digest, old.config.digest],
   )
+})
+
+it('each namespace with a pod on a node keeps its record, however many run the build', async () => {
+  using pods = new DisposableStack()
+  const image = await cluster.seed(a, 'private/*:1')
+  const namespaces = Array.from({ length: maxKeptUsers + 5 }, (_, index) => `team-${index}`)
+  for (const namespace of namespaces) pods.use(a.schedule(image, namespace)).start()
+  using _ = cluster.outage()
+  await becomes(() => pullIn(a, 'team-0', image), image.config.digest)
+  assert.equal(await pullIn(a, 'other', image), 'failed')
 })

@@ -140,14 +140,20 @@ export function mergeKept(a: KeptImage, b: KeptImage = a): KeptImage {
   }
 }
 
-/** Keeps each user's last use, and drops the oldest users beyond the limit. */
-export function latestUsers(all: readonly KeptUser[]): Pick<KeptImage, 'users'> {
+/**
+ * Keeps each user's last use, and drops the oldest users beyond the limit.
+ * @param exempt these users stay and do not count, so the result may not fit into a label
+ */
+export function latestUsers(
+  all: readonly KeptUser[],
+  exempt?: ReadonlySet<string>,
+): Pick<KeptImage, 'users'> {
   const sorted = all.toSorted((x, y) => y.lastUsedMs - x.lastUsedMs || (x.id < y.id ? -1 : 1))
-  const users = [...Map.groupBy(sorted, ({ id }) => id)].map(([id, [last]]) => ({
-    id,
-    lastUsedMs: last?.lastUsedMs ?? 0,
-  }))
-  return users.length === 0 ? {} : { users: users.slice(0, maxKeptUsers) }
+  let others = 0
+  const users = [...Map.groupBy(sorted, ({ id }) => id)]
+    .filter(([id]) => exempt?.has(id) || ++others <= maxKeptUsers)
+    .map(([id, [last]]) => ({ id, lastUsedMs: last?.lastUsedMs ?? 0 }))
+  return users.length === 0 ? {} : { users }
 }
 
 const isTime = (value: unknown): value is number =>

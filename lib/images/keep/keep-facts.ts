@@ -15,7 +15,7 @@ import type { AccessSettings } from '../../base/core/settings.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import { newest } from '../../mirror/tags/rules/builds.ts'
-import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import type { LastUse, PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { buildMark, type KeepCluster, type KeepNode, unkeptMark, userMark } from './plan/cluster.ts'
 import type { LocalBuild, LocalImages } from './plan/local-images.ts'
 import { expiryOf, type KeepPolicy } from './plan/policy.ts'
@@ -81,18 +81,25 @@ export function isInUse(catalog: Pick<CatalogService, 'markValues'>, build: Blob
   )
 }
 
-/** Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use. */
+/**
+ * Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use.
+ * @param lastUseHereMs covers this node's users, for which the copies may have no capacity
+ */
 export function userRecords(
   catalog: Pick<CatalogService, 'markValues'>,
   settings: () => AccessSettings,
   clock: Clock,
+  lastUseHereMs?: LastUse,
 ) {
   return (build: BlobName, userId?: string): boolean => {
     const { keepUsed, outageAudience } = settings()
     if (keepUsed === undefined || outageAudience !== 'namespaces') return false
     const { registry, repository, text } = userMark(build, userId)
     const records = catalog.markValues(registry, repository)(text)
-    return records.some(({ value }) => clock.wallMs() < expiryOf(keepUsed, value))
+    const isValid = (usedMs: number | undefined) =>
+      usedMs !== undefined && clock.wallMs() < expiryOf(keepUsed, usedMs)
+    if (records.some(({ value }) => isValid(value))) return true
+    return userId !== undefined && isValid(lastUseHereMs?.(build, userId))
   }
 }
 

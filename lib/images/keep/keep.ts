@@ -329,6 +329,7 @@ function keepOnNetwork(
       if (watched !== network()) {
         watched = network()
         watched?.catalog.onChanged((_, repositories) => clusterChanged(repositories))
+        watched?.tags.followUses((build, userId) => reconciler.wanted.lastUseMs(build, userId))
         watched?.membership.onChange(() => clusterChanged(new Set([nodesRepository])))
         clusterChanged()
       }

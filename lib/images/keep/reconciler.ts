@@ -64,7 +64,7 @@ export class KeepReconciler {
   readonly #started: { readonly nowMs: number; readonly wallMs: number }
   /** By `keptName`. */
   readonly #tracked = new Map<string, Tracked>()
-  readonly #wanted: WantedImages
+  readonly wanted: WantedImages
   readonly #announcer: Announcer
   readonly #tasks: FailingTasks
   /** The inputs that have changed since the last plan. */
@@ -87,7 +87,7 @@ export class KeepReconciler {
 
   constructor(options: KeepReconcilerOptions) {
     this.#options = options
-    this.#wanted = new WantedImages(options)
+    this.wanted = new WantedImages(options)
     this.#announcer = new Announcer(options)
     this.#tasks = new FailingTasks(options)
     this.#mayExpire = expiryCheck(options.isRegistryUp, options.clock, () => this.#planAt(-Infinity))
@@ -248,9 +248,9 @@ export class KeepReconciler {
     }
     const changed = this.#takeChanged(facts)
     this.#dueMs = this.#completeAtMs
-    await this.#wanted.update(changed, facts)
+    await this.wanted.update(changed, facts)
     this.#usedBytes = local.keptBytes()
-    const names = new Set([...local.copyNames(), ...this.#wanted.images.keys(), ...this.#tracked.keys()])
+    const names = new Set([...local.copyNames(), ...this.wanted.images.keys(), ...this.#tracked.keys()])
     const due = [...names].filter((name) => this.#isDue(name, changed, facts.nowMs))
     await visitInSlices(due, clock, (name) => this.#isStopped || this.#planImage(name, facts))
     this.#report(facts)
@@ -288,14 +288,14 @@ export class KeepReconciler {
     const { dueMs, unkept, ...reported } = combine(this.#tracked.values().map(({ result }) => result))
     this.#planAt(dueMs)
     this.#reported = reported
-    const running = [...this.#wanted.images.values()].filter(({ digest }) => this.#running?.has(digest))
+    const running = [...this.wanted.images.values()].filter(({ digest }) => this.#running?.has(digest))
     this.#announcer.use(unkept, this.#running && running, facts)
   }
 
   #planImage(name: string, round: Round): void {
     const { local, isDamaged } = this.#options
     const { found, policy, nowMs, wallMs } = round
-    const [copy, wanted] = [local.copy(name), this.#wanted.images.get(name)]
+    const [copy, wanted] = [local.copy(name), this.wanted.images.get(name)]
     const known = copy ?? wanted
     this.#announcer.copy(name)
     if (known === undefined) return void this.#tracked.delete(name)
@@ -365,7 +365,7 @@ export class KeepReconciler {
       copies: this.#options.local.copyNames().length,
       usedBytes: this.#usedBytes,
       ...this.#keeper.capacity,
-      unshared: this.#wanted.unshared,
+      unshared: this.wanted.unshared,
       ...this.#reported,
     }
   }

@@ -1,6 +1,7 @@
 import { affects, type Changed } from '../../base/core/changes.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { type KeptImage, keptName, mergeKept } from '../../base/core/kept-image.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 import type { KeepFacts } from './plan/image-plan.ts'
@@ -33,6 +34,14 @@ export class WantedImages {
   /** The used builds that get no copy. */
   get unshared(): LocalBuild[] {
     return this.#others.filter(({ lastUsedMs }) => lastUsedMs > 0)
+  }
+
+  /** A user's last use of a build on this node. A pod that merely names a repository has not used its build. */
+  lastUseMs(build: BlobName, userId: string): number | undefined {
+    const user = this.#options.local.usersOf(build).find(({ id }) => id === userId)
+    const isBuild = ({ registry, repository, digest }: KeptImage) =>
+      digest === build.digest && repository === build.repository && registry === build.registry
+    return user && this.#images.values().some(isBuild) ? user.lastUsedMs : undefined
   }
 
   /** Describes the builds again whose digest or repository has changed. */

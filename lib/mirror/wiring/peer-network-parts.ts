@@ -6,7 +6,7 @@ import type { CatalogService } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { ContentStore, StoreChange } from '../../base/core/content-store.ts'
 import type { Credentials } from '../../base/core/credentials.ts'
-import type { RegistryControl } from '../../base/core/lookup.ts'
+import type { BlobName, RegistryControl } from '../../base/core/lookup.ts'
 import type { Endpoint, Member, MemberChange } from '../../base/core/peer.ts'
 import type { ListPods } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Rng, Service } from '../../base/core/ports.ts'
@@ -76,6 +76,8 @@ export interface NodeTags extends TagServices {
   readonly notes: TagNotes
   readonly failures: FailedPulls
   readonly namespaces: NamespaceAccess
+  /** Connects the records of namespaces with this node's containers. */
+  followUses(lastUseMs: LastUse): void
   readonly declarations: DeclaredOutages
   readonly hints: Service
   storeChanged(change: StoreChange): void
@@ -145,3 +147,6 @@ export interface PeerNetwork extends Service {
   /** Announces this node's departure. Never throws. */
   leave(): Promise<void>
 }
+
+/** When a user has last run a build on this node. */
+export type LastUse = (build: BlobName, userId: string) => number | undefined

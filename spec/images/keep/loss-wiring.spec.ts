@@ -27,6 +27,7 @@ it('a node reports LAST_COPY_LOST after the keepers of an image have vanished', 
   const [onChanged, onChange] = [t.mock.fn(), t.mock.fn()]
   const network = {
     hasInventory: () => true,
+    tags: { followUses() {} },
     imageAccess: {},
     store: { status: () => ({ state: 'connected' }) },
     membership: { ...fakeMembership(members), onChange },

@@ -8,12 +8,14 @@ import {
   type ImageUse,
   type KeptCopy,
   type KeptImage,
+  type KeptUser,
   keptName,
   latestUsers,
   manifestOf,
   tagNameOf,
   type UseReport,
 } from '../../../base/core/kept-image.ts'
+import type { BlobName } from '../../../base/core/lookup.ts'
 import { MultiMap } from '../../../base/core/multi-map.ts'
 import { addedBy, imageKey, StoreView } from '../../../base/core/store-view.ts'
 import { localImages } from '../../../mirror/access/imported-images.ts'
@@ -148,6 +150,11 @@ export class LocalImages {
     return new Set(this.#report.current.filter(({ isEnded }) => !isEnded).flatMap(this.#resolver()))
   }
 
+  /** The recent users of a build on this node, and all that still have a container here. */
+  usersOf({ registry, repository, digest }: BlobName): readonly KeptUser[] {
+    return this.#users.get(digest)?.get(`${registry}/${repository}`)?.users ?? []
+  }
+
   /** Whether an image other than a kept copy has the blob. */
   isOwn(digest: Digest): boolean {
     return this.#ownBlobs().has(digest)
@@ -180,12 +187,13 @@ export class LocalImages {
     const unresolved: ImageUse[] = []
     const latestMs = uses.reduce((latest, use) => Math.max(latest, use.lastUsedMs), 0)
     const first = new Set<Digest>()
+    const present = new Set(this.#report.current.flatMap(({ user }) => user?.id ?? []))
     for (const use of uses) {
       const targets = targetsOf(use)
       if (targets.length === 0 && latestMs - use.sinceMs < minCollectedAgeMs) unresolved.push(use)
       this.#changes.add(targets)
       for (const target of targets) {
-        this.#addUser(target, use)
+        this.#addUser(target, use, present)
         if (!this.#uses.has(target)) first.add(target)
         const { sinceMs, lastUsedMs } = this.#uses.get(target) ?? use
         this.#uses.set(target, {
@@ -200,14 +208,14 @@ export class LocalImages {
       for (const build of this.#buildsOf(digest, images, latestMs)) this.onFirstUse?.(build)
   }
 
-  #addUser(target: Digest, { user, lastUsedMs }: ImageUse): void {
+  #addUser(target: Digest, { user, lastUsedMs }: ImageUse, present: ReadonlySet<string>): void {
     if (user === undefined) return
     const byName = this.#users.get(target) ?? new Map<string, Pick<KeptImage, 'users'>>()
     const added = { id: user.id, lastUsedMs: Math.floor(lastUsedMs) }
     for (const name of user.repositories) {
       const { users = [] } = byName.get(name) ?? {}
       byName.delete(name)
-      byName.set(name, latestUsers([added, ...users]))
+      byName.set(name, latestUsers([added, ...users], present))
       evictOldest(byName, maxRepositories)
     }
     this.#users.set(target, byName)
@@ -322,7 +330,7 @@ export class LocalImages {
           isDigest(tag) ? [] : { tag, atMs: Math.floor(stored.updatedMs ?? sightedMs) },
         ),
         sinceMs: Math.floor(use?.sinceMs ?? first.stored.updatedMs ?? sightedMs),
-        ...this.#users.get(digest)?.get(`${first.registry}/${first.repository}`),
+        ...latestUsers(this.usersOf({ ...first, digest })),
         lastUsedMs: Math.floor(use?.lastUsedMs ?? 0),
         isImport: group.some(({ provenance, stored }) => provenance !== 'pulled' || stored.isImportEnded),
       }
