@@ -8,7 +8,7 @@ import { originalNamesIn } from '../mirror/tags/original-names.ts'
 import { TagSource } from '../mirror/tags/tag-source.ts'
 import type { ManifestReader } from '../mirror/wiring/manifest-reader.ts'
 import type { PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
-import { createTags } from './tags.ts'
+import { createTags, mayBeInUse } from './tags.ts'
 
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'quarantine' | 'store'> {
   readonly rpc: PeerRpc
@@ -30,23 +30,26 @@ export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
     probe: ({ registry, repository, tag }) => client.probeAccess(registry, repository, tag),
   })
   const rules = () => settings.current().access ?? config.access
-  const imageAccess = createImageAccess({
-    isDeclared: (registry): boolean => tags.declarations.has(registry),
-    config,
-    rpc,
-    membership,
-    catalog,
-    clock,
-    rng,
-    client,
-    upstream,
-    settings: rules,
-    mirrors: () => settings.current().mirrors,
-    originalsOf: originalNamesIn(catalog, tagRules),
-    readLocal: manifests.readLocal,
-    parentsOf: async (digest) => store.manifestParents?.(digest) ?? [],
-    log: log.child({ part: 'registry' }),
-  })
+  const imageAccess = createImageAccess(
+    complete({
+      isDeclared: (registry): boolean => tags.declarations.has(registry),
+      isInUse: (image) => mayBeInUse(catalog, rules(), image),
+      config,
+      rpc,
+      membership,
+      catalog,
+      clock,
+      rng,
+      client,
+      upstream,
+      settings: rules,
+      mirrors: () => settings.current().mirrors,
+      originalsOf: originalNamesIn(catalog, tagRules),
+      readLocal: manifests.readLocal,
+      parentsOf: async (digest) => store.manifestParents?.(digest) ?? [],
+      log: log.child({ part: 'registry' }),
+    }),
+  )
   const tags = createTags(options, complete(parts, { machineTags, tagRules, imageAccess }))
   return { tagRules, machineTags, tagSource, imageAccess, tags }
 }

@@ -6,19 +6,20 @@ import { complete, merge } from '../base/core/compose.ts'
 import { type Digest, isDigest } from '../base/core/digest.ts'
 import type { BlobName } from '../base/core/lookup.ts'
 import { stopsLookups } from '../base/core/rate-limit.ts'
-import type { TagRules } from '../base/core/settings.ts'
+import type { AccessSettings, TagRules } from '../base/core/settings.ts'
 import type { TagCheck } from '../base/core/tag-check.ts'
 import { shareReads } from '../base/system/shared-reads.ts'
 import { isInUse } from '../images/keep/keep-facts.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
+import { byDigest } from '../mirror/access/verdict.ts'
 import { withdrawalProblems } from '../mirror/access/withdrawal-problems.ts'
 import { FailedPulls } from '../mirror/activity/failed-pulls.ts'
 import { buildFacts } from '../mirror/tags/build-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
-import { DailyDownloads } from '../mirror/tags/daily-downloads.ts'
 import { notesFile } from '../mirror/tags/notes-file.ts'
 import { originalNamesIn } from '../mirror/tags/original-names.ts'
 import { OutageHints } from '../mirror/tags/outage-hints.ts'
+import { PrivateManifests } from '../mirror/tags/private-manifests.ts'
 import { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { RegistryPages } from '../mirror/tags/registry-pages.ts'
 import { ReplacedBuilds } from '../mirror/tags/replaced-builds.ts'
@@ -32,13 +33,17 @@ import { StandaloneHost } from './standalone-host.ts'
 
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'machineTags'> {
   readonly tagRules: (registry: string) => TagRules
-  readonly imageAccess: Pick<
-    PeerNetwork['imageAccess'],
-    'images' | 'settings' | 'grantsOf' | 'checks' | 'withdrawals'
-  >
+  readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings' | 'checks' | 'withdrawals'>
 }
 
 type Options = OutageOptions & Pick<PeerNetworkOptions, 'metrics' | 'rng'>
+
+/** Without kept copies, the cluster does not know which builds are in use. */
+export const mayBeInUse = (
+  catalog: Parts['catalog'],
+  { keepUsed }: AccessSettings,
+  build: BlobName,
+): boolean => !keepUsed || isInUse(catalog, build)
 
 /** Creates the services that resolve tags. */
 export function createTags(options: Options, parts: Parts): NodeTags {
@@ -89,8 +94,11 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     }),
     clock,
   })
-  const wasServed = (manifest: BlobName) => parts.imageAccess.grantsOf(manifest).wasServed === true
-  const downloads = new DailyDownloads({ catalog, client, wasServed, originalOf, clock })
+  const privateManifests = new PrivateManifests({
+    hostsOf: (registry) => client.allHostsOf(registry),
+    isOpen: (manifest) => images.accessOf(byDigest(withOriginal(manifest), manifest.digest)).isOpen,
+    clock,
+  })
   const mayHaveKubelet = config.store.type !== 'containerd' || config.store.namespaces.includes('k8s.io')
 
   const pulledName = ({ registry, repository, tag }: TagName) => ({ registry, repository, reference: tag })
@@ -114,11 +122,11 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     listPods: options.listPods,
     isOwn: (name, digest) => notes.isOwn(name, digest),
   })
-  // Registries delete old builds routinely. Without kept copies, the cluster does not know which builds are in use.
+  // Registries delete old builds routinely.
   const withdrawn = () =>
     withdrawals
       .list()
-      .filter(({ image, state }) => state !== 'deleted' || !rules().keepUsed || isInUse(catalog, image))
+      .filter(({ image, state }) => state !== 'deleted' || mayBeInUse(catalog, rules(), image))
   const stateless = merge(facts, {
     builds,
     notes,
@@ -135,7 +143,6 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     isDeclared: (registry: string): boolean => outages.declarations.has(registry),
     hostsOf: (registry: string) => client.allHostsOf(registry),
     limitOf: (registry: string) => upstream.limitOf(registry),
-    downloads,
   }
   const resolver = new TagResolver(
     complete(stateless, {
@@ -200,7 +207,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     pulls,
     attempts,
     failures,
-    downloads,
+    privateManifests,
     pages,
     pullFailed: (name) => client.pullFailed(name),
     limits: {

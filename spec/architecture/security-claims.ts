@@ -85,12 +85,15 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   'withdrawn-images': {
     "A registry's explicit refusal or block applies on every node, until its next success": [
+      'mirror/access/daily-checks',
       'mirror/access/withdrawals',
       'integration/withdrawn-images',
     ],
   },
   'detecting-a-withdrawal': {
-    "Only a response in a registry's format counts": ['adapters/upstream/refusals'],
+    "A refusal counts unless it is a web page, and a block only in a registry's format": [
+      'adapters/upstream/refusals',
+    ],
   },
   'images-that-the-registry-lacks': {
     'They are reported with a fix that works': ['integration/private-credentials'],

@@ -163,13 +163,11 @@ describe('private images beside a containerd without Starling', { skip: skipPref
     const downloadsOf = ({ repository }: { repository: string }) =>
       world.upstream.downloads.filter((one) => one === repository).length
 
-    /** An image that the first node has pulled on an earlier day: no node knows of a download. */
+    /** An image that the first node holds, and whose download the registry has forgotten. */
     async function pulledEarlier(repository: string, rules?: RepositoryRules) {
       const { first, second } = world
       const image = await world.push(repository, rules)
-      await first.starling.stop()
       assert.ok(await pulls(first, image.name))
-      await first.starling.start()
       await shows(second, image.name, rules?.admits === 'anyone' ? 'public' : 'private')
       world.upstream.downloads.length = 0
       return image
@@ -177,28 +175,22 @@ describe('private images beside a containerd without Starling', { skip: skipPref
 
     for (const admits of ['valid', 'anyone'] as const)
       for (const by of ['tag', 'digest'])
-        it(`gets one a day of a ${admits === 'valid' ? 'private' : 'public'} image that is pulled by ${by}`, async () => {
+        it(`gets ${admits === 'valid' ? 'one for each pull of a private' : 'none for a pull of a public'} image by ${by}`, async () => {
           const { second, host, control } = world
-          const image = await pulledEarlier(`daily/${admits}-${by}`, { ...privateRules, admits })
+          const image = await pulledEarlier(`downloads/${admits}-${by}`, { ...privateRules, admits })
           const name = by === 'tag' ? image.name : `${registry}/${image.repository}@${image.root.digest}`
-          assert.ok(await pulls(second, name))
-          await world.until('the registry counts a download', async () => downloadsOf(image) > 0)
-          await sees(host, name, world.first, second)
-          assert.ok((await pulls(host, name)) && (await pulls(second, name)))
-          assert.equal(downloadsOf(image), 1)
-          assert.ok(await pulls(control, name))
-          assert.equal(downloadsOf(image), 2)
+          for (const node of [second, host, control]) assert.ok(await pulls(node, name))
+          assert.equal(downloadsOf(image), admits === 'valid' ? 3 : 1)
         })
 
-    for (const quota of [429, 503, 404, 401])
-      it(`fails no private pull if it responds ${quota} to that download`, async () => {
-        const image = await pulledEarlier(`daily/fails-${quota}`)
+    for (const quota of [412, 429, 503, 404, 401])
+      it(`fails a private pull, as without a mirror, if it responds ${quota} to that download`, async () => {
+        const image = await pulledEarlier(`downloads/fails-${quota}`)
         image.set({ quota, hasQuotaForAll: true })
         const results = [await pulls(world.second, image.name), await pulls(world.control, image.name)]
-        assert.deepEqual(results, [true, false])
+        assert.deepEqual(results, [false, false])
         image.set({})
-        await sees(world.host, image.name, world.first, world.second)
-        assert.ok(await pulls(world.host, image.name))
+        assert.ok(await pulls(world.second, image.name))
         assert.equal(downloadsOf(image), 1)
       })
   })

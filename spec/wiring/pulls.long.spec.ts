@@ -210,16 +210,27 @@ it('a host gets no private image in an outage, and a public one that its registr
   assert.equal(await b.pull(image, 'user:wrong'), 'failed')
 })
 
-for (const path of ['*:1', 'private/*:1'])
-  it(`the registry gets the day's download of the manifest of ${path}, whose layers come from peers`, async () => {
-    const image = await registry.push(path)
-    await a.containerd.pull(image.name, { hosts: [plainHost(registry.url, credentials)] })
-    await cluster.announced(a, image)
+for (const [path, downloads] of [
+  ['*:1', 1],
+  ['private/*:1', 3],
+] as const)
+  it(`three pulls of ${path} download its manifest ${downloads} times from the registry, and its layers once`, async () => {
+    const image = await cluster.seed(a, path)
     assert.equal(await b.pull(image, credentials), 'peers')
-    await becomes(() => registry.manifestDownloadsOf(image), 2)
     b.containerd.remove(image.name)
-    assert.deepEqual([await b.pull(image, credentials), registry.manifestDownloadsOf(image)], ['peers', 2])
+    assert.deepEqual(
+      [await b.pull(image, credentials), registry.manifestDownloadsOf(image)],
+      ['peers', downloads],
+    )
   })
+
+it('a private pull fails if the registry resolves its tag, and blocks its manifest', async () => {
+  const image = await cluster.seed(a, 'private/*:1')
+  using _ = registry.intercept(({ method, url = '' }, response) => {
+    if (method === 'GET' && url.includes('/manifests/')) response.writeHead(412).end()
+  })
+  assert.equal(await b.pull(image, credentials), 'failed')
+})
 
 describe('a public image', () => {
   const reasonOn = async (node: TestNode, image: PushedImage) =>

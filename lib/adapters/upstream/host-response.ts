@@ -24,6 +24,8 @@ export interface HostResponse extends HostStatus {
   readonly digest?: Digest
   /** Set with `digest`, if the response to a HEAD request states the manifest's size. */
   readonly head?: ManifestHead
+  /** The manifest, if the request has `keepsBody`. */
+  readonly body?: Buffer | undefined
   /** Whether a redirect led to another repository or reference. */
   readonly isRenamed?: boolean
   /** See `AnonymousResponse`. It counts as a refusal. */

@@ -5,6 +5,7 @@ import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { within } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { classify, type Denial, type OutageCause, outcomeOf } from './classify.ts'
+import { hasDownloadQuota } from './download-quota.ts'
 import { denialOf, type HostResponse, hostId, isRefusal, mirrorOf } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 
@@ -53,6 +54,8 @@ export interface ImageProbe {
   readonly isForbidden?: true
   /** The refusal was a redirect or token realm from HTTPS to this HTTP origin. */
   readonly downgrade?: string
+  /** The manifest, after a download. */
+  readonly body?: Buffer | undefined
   /** Set for `unknown`. */
   readonly cause?: OutageCause
   readonly problem?: string | undefined
@@ -70,6 +73,8 @@ export interface ImageProbeOptions extends Pick<ManifestRequest, 'isPatient' | '
   /** Returns the `source` of each held digest. It is called only if one host fails and another responds 404. */
   readonly sources?: () => Promise<readonly (string | undefined)[]>
   readonly progress?: ProbeProgress | undefined
+  /** Downloads the manifest, except from Docker Hub. The result shows only whether it is blocked. */
+  readonly downloads?: true
   /** Selects the hosts whose responses must not count. They are not contacted. */
   readonly skips?: ((host: UpstreamHost) => boolean) | undefined
 }
@@ -94,6 +99,12 @@ export async function probeHosts(
 ): Promise<ImageProbe> {
   const { held, sources, progress, isPatient, ignoresPause, skips } = options
   const { repository, reference } = name
+  if (options.downloads) {
+    if (hasDownloadQuota(name.registry, hosts)) return { result: 'given' }
+    const download = { method: 'GET', keepsBody: true, isBackground: true } as const
+    const request = { repository, reference, isPatient, ignoresPause, ...download }
+    return downloadResult(await requests.resolve(hosts, request, ({ status }) => status === 200))
+  }
   const responses = await requests.resolve(
     hosts,
     { repository, reference, isPatient, ignoresPause },
@@ -180,4 +191,13 @@ function denialIn(
   return refusedSources.length === ids.length
     ? { denial: 'refused' }
     : { ...(denial && { denial }), refusedSources }
+}
+
+/** A registry may lack some platforms of an index, so only a block or an outage keeps the image from counting as served. */
+function downloadResult(responses: readonly HostResponse[]): ImageProbe {
+  if (denialOf(responses) === 'blocked') return { result: 'refused', denial: 'blocked' }
+  return {
+    result: classify(responses).outcome === 'outage' ? 'unknown' : 'given',
+    body: responses.at(-1)?.body,
+  }
 }

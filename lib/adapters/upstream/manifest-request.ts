@@ -23,6 +23,8 @@ export interface ManifestRequest
   readonly reference: string
   /** Defaults to HEAD, because registries such as Docker Hub count only GET requests as pulls. */
   readonly method?: 'GET' | 'HEAD'
+  /** Returns the manifest that a GET request downloads. */
+  readonly keepsBody?: true
   /** Waits as long as containerd would. */
   readonly isPatient?: boolean | undefined
   /** Fetches no token, so that a challenge is the response. */
@@ -125,7 +127,14 @@ async function sendRequest(
     const sizeBytes = Number(headers['content-length'])
     const hasHead = method === 'HEAD' && sizeBytes > 0 && sizeBytes <= maxManifestSizeBytes
     const head = hasHead && !headers['content-encoding'] && { head: { mediaType: type, sizeBytes } }
-    return { host, status, digest, isRenamed: !finalPath.endsWith(path), ...head }
+    return {
+      host,
+      status,
+      digest,
+      isRenamed: !finalPath.endsWith(path),
+      ...head,
+      ...(request.keepsBody && { body }),
+    }
   } catch (error) {
     return unlessLogin(noResponse(host, error))
   }

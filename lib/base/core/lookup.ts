@@ -100,7 +100,7 @@ export type LookupMiss =
   | 'not-local'
   | 'still-listing'
   | 'registry-failed'
-  | 'daily-download'
+  | 'private-manifest'
 
 interface FoundContent {
   readonly found: true

@@ -24,7 +24,7 @@ export class MaskedPulls {
   /** Call for each running and finished request of a pull. */
   requested(report: Pick<RequestReport, 'content' | 'from' | 'status' | 'reasonCode'>): void {
     // The pull gets that manifest from its registry, and everything else from the cluster.
-    const status = report.reasonCode === 'daily-download' ? 200 : report.status
+    const status = report.reasonCode === 'private-manifest' ? 200 : report.status
     const target = !rightsOf(report).downloadsForNode || status >= 400 ? undefined : report.content?.target
     if (target === undefined || !isDigest(target) || this.#local.blob(target) === undefined) return
     const { isRunning } = this

@@ -33,7 +33,7 @@ import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
 import type { Audience } from './shared-evidence.ts'
 import type { UnverifiedRegistry } from './unverified-registries.ts'
 import type { HeldImage } from './verdict.ts'
-import { WithdrawalChecks } from './withdrawal-checks.ts'
+import { WithdrawalChecks, type WithdrawalChecksOptions } from './withdrawal-checks.ts'
 import { Withdrawals, withdrawalsFile } from './withdrawals.ts'
 
 /** A query of the cluster goes to this many holders and this many other members, at most. */
@@ -44,6 +44,7 @@ const listedProbeIntervalMs = 60_000
 
 export interface ImageAccessOptions
   extends Pick<OpenImagesOptions, 'clock' | 'settings' | 'isDeclared'>,
+    Pick<WithdrawalChecksOptions, 'isInUse'>,
     Pick<RequestAccessOptions, 'originalsOf' | 'readLocal' | 'parentsOf'> {
   readonly client: OpenImagesOptions['client'] & EndpointsOptions['client'] & AirGapsOptions['client']
   readonly upstream: Pick<UpstreamReach, 'responds'>

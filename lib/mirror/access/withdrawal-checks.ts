@@ -1,8 +1,11 @@
+import type { ImageProbe } from '../../adapters/upstream/registry-client.ts'
+import { readPlatformParts } from '../../base/archive/image-parts.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
 import { isDigest } from '../../base/core/digest.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
+import { hostPlatform } from '../../base/system/host-platform.ts'
 import { upTo } from '../../base/system/within.ts'
 import type { Endpoints } from './endpoints.ts'
 import type { Evidence } from './evidence.ts'
@@ -55,6 +58,8 @@ export interface WithdrawalChecksOptions {
   readonly peers: Pick<SharedEvidence, 'learn'>
   readonly grants: Pick<Grants, 'of' | 'pulledImages' | 'withheld'>
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'findHolders' | 'findTag' | 'builds'>
+  /** Whether a container has recently used the build. By default, every build counts. */
+  readonly isInUse?: ((image: HeldImage) => boolean) | undefined
   /** The number of live holders that precede this node. */
   readonly rankOf: (image: HeldImage) => number
   readonly clock: Clock
@@ -62,7 +67,7 @@ export interface WithdrawalChecksOptions {
 
 /**
  * Finds out whether the registry still serves the public images: once a day, more often after a withdrawal, and whenever a pull suggests
- * a change. It sends HEAD requests, which Docker Hub's quota does not count.
+ * a change. It sends HEAD requests, which Docker Hub's quota does not count. Other registries also get a download of the manifests.
  */
 export class WithdrawalChecks {
   readonly #options: WithdrawalChecksOptions
@@ -198,14 +203,19 @@ export class WithdrawalChecks {
 
   /** Requests an image and records the response. Returns false if the registry has given none that counts. */
   async #check(image: HeldImage, kind: CheckKind): Promise<boolean> {
-    const { withdrawals, grants } = this.#options
+    const { withdrawals, grants, isInUse } = this.#options
     const before = withdrawals.latest(image)
     // A known rate limit can outlast its end by minutes, unless a pull meets it.
     const ignoresPause = kind === 'scheduled' && closesImage(stateOf(before))
-    const response =
+    let response =
       kind === 'digest'
         ? (await this.#request(byDigest(image, image.digest))).response
         : await this.#requestByName(image, ignoresPause)
+    // Harbor blocks only the platform manifests of an index, and its retention policies count only downloads.
+    if (response === 'served' && stateOf(before) === 'blocked')
+      response = await this.#download(image, ignoresPause)
+    else if (response === 'served' && kind === 'scheduled' && isInUse?.(image) !== false)
+      response = (await this.#download(image, ignoresPause)) ?? response
     if (response === undefined) return false
     if (response === 'served') this.#resume(image.registry)
     // A response that has arrived during this request may be the newer one.
@@ -236,6 +246,19 @@ export class WithdrawalChecks {
     const response: ResponseState | undefined =
       probe?.result === 'given' ? 'served' : isRefused ? 'refused' : probe?.denial
     return { response, served: probe?.served ?? [] }
+  }
+
+  /** Downloads the manifests that a pull on this machine would. The last response decides. */
+  async #download(image: HeldImage, ignoresPause: boolean): Promise<ResponseState | undefined> {
+    const options = { held: [], isPatient: true, downloads: true, ignoresPause } as const
+    let probe: ImageProbe | undefined
+    await readPlatformParts(image, hostPlatform(), async (digest) => {
+      probe = await this.#options.endpoints
+        .probeImage(byDigest(image, digest), options)
+        .catch(() => undefined)
+      return probe?.body
+    })
+    return probe?.result === 'given' ? 'served' : probe?.denial
   }
 
   /** Whether one of these hosts has served the image. Only its holders have recorded that. */

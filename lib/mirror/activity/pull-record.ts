@@ -61,7 +61,7 @@ export class PullSummary {
   /** Returns whether the request was for a part that containerd now downloads from the registry. */
   add(report: RequestReport, target: string): boolean {
     if (isMiss(report) && isTag(target)) this.tagMiss = report
-    else if (report.method !== 'GET' || report.reasonCode === 'daily-download') return false
+    else if (report.method !== 'GET' || report.reasonCode === 'private-manifest') return false
     else if (isMiss(report)) {
       this.missed++
       if (!isRoutineMiss(report.reasonCode)) this.firstFault ??= report

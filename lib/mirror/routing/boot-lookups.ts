@@ -16,7 +16,6 @@ import {
 import { upTo } from '../../base/system/within.ts'
 import type { OutageWitnesses } from '../access/outage-witnesses.ts'
 import type { ClusterBuilds } from '../tags/cluster-builds.ts'
-import type { DailyDownloads } from '../tags/daily-downloads.ts'
 import { originalNamesIn } from '../tags/original-names.ts'
 import { createReferences, type ReferencesOptions, type Resolved } from '../tags/references.ts'
 import type { TagResolver } from '../tags/tag-resolver.ts'
@@ -41,7 +40,6 @@ export interface NewNodeTags {
   readonly isDeclared: (registry: string) => boolean
   readonly hostsOf: RegistryClient['allHostsOf']
   readonly limitOf: UpstreamReach['limitOf']
-  readonly downloads?: Pick<DailyDownloads, 'resolvedByCluster'>
 }
 
 export interface BootLookupOptions
@@ -124,14 +122,12 @@ export function createBootLookup(options: BootLookupOptions) {
     const blob = { registry, repository: query.target.repository, digest }
     const found = await selector.withoutAvoided(blob, findCopies(blob, query), 'head')
     if (!found.found) return found
-    const answer: Found = {
+    return {
       ...found,
       ...(access.guards(registry) && found.source !== 'store' && { guarded: true }),
       ...(head !== undefined && { head }),
       ...(unchecked !== undefined && { unchecked }),
     }
-    if (query.head) newNodes.downloads?.resolvedByCluster(blob, answer)
-    return answer
   }
 
   /** @param named the request's registry, or the reason why this node does not mirror it */

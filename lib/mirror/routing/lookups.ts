@@ -69,7 +69,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
       return lookUpForNewNode(typeof registry === 'string' ? registry : counted(registry), asked)
     if (typeof registry !== 'string') return counted(registry)
     const observed = (answer: LookupAnswer) => {
-      if (usesPullRecords) options.tags.downloads?.observe(registry, asked, answer)
+      if (usesPullRecords && asked.head)
+        options.tags.privateManifests?.resolved({ registry, repository: asked.target.repository }, answer)
       return answer
     }
     const intercepted = options.intercept?.(registry, asked)
@@ -175,12 +176,12 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     // An index leads to one manifest for each platform, and each of those images has its own leader.
     if (claim.isManifest) flights.beginPull(blob)
     const step = claim.isSpooled ? undefined : await selector.requested(blob, claim, isStored)
-    const mayCount = claim.isManifest && held.found && step === undefined && rightsOf(query).usesPullRecords
-    if (mayCount && (await options.tags.downloads?.isLeftToRegistry(blob, query.entry === 'first')))
+    const isHeld = claim.isManifest && held.found && step === undefined && rightsOf(query).usesPullRecords
+    if (isHeld && (await options.tags.privateManifests?.isLeftToRegistry(blob)))
       return miss(
         blob.registry,
-        'daily-download',
-        `${blob.registry} gets one download a day, to see that the image is in use`,
+        'private-manifest',
+        `${blob.registry} serves the manifests of a pull that it has authorized`,
       )
     if (isStored) return held
     if (step === undefined) return fromCluster(blob, claim, held, isShared)

@@ -6,15 +6,9 @@ export async function observePull(
   registry: string,
   { target, entry, claim }: LookupQuery,
   lookUp: () => Promise<LookupAnswer>,
-  { pulls, attempts, failures, pages, downloads, limits }: TagServices,
+  { pulls, attempts, failures, pages, limits }: TagServices,
 ): Promise<LookupAnswer> {
   const { repository } = target
-  const isSecondManifest = entry === 'second' && claim?.isManifest && target.kind === 'digest'
-  // Containerd has tried the registry only for the daily download, so the cluster still serves the manifest.
-  if (isSecondManifest && downloads?.failed({ registry, repository, digest: target.digest })) {
-    const answer = await lookUp()
-    if (answer.found) return answer
-  }
   if (entry === 'second') failures.registryFailed(registry)
   if (claim !== undefined && target.kind === 'digest') {
     const part = { registry, repository, digest: target.digest, isManifest: claim.isManifest === true }

@@ -17,10 +17,10 @@ import { obstacleOf } from '../access/outage-decision.ts'
 import type { RequestAccess } from '../access/request-access.ts'
 import type { RepositoryName } from '../access/rules/image-access.ts'
 import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
-import type { DailyDownloads } from './daily-downloads.ts'
 import { ExcludedPulls } from './excluded-pulls.ts'
 import type { FailureObserver } from './failure-observer.ts'
 import { originalNamesIn } from './original-names.ts'
+import type { PrivateManifests } from './private-manifests.ts'
 import type { PullAttempts } from './pull-attempts.ts'
 import type { RegistryPages } from './registry-pages.ts'
 import type { ServedPulls } from './served-pulls.ts'
@@ -48,7 +48,7 @@ export interface TagServices {
   readonly pulls: TagPulls
   readonly attempts: Pick<PullAttempts, 'observe' | 'downloads'>
   readonly failures: FailureObserver
-  readonly downloads?: Pick<DailyDownloads, 'observe' | 'isLeftToRegistry' | 'failed'>
+  readonly privateManifests?: Pick<PrivateManifests, 'resolved' | 'isLeftToRegistry'>
   readonly pages?: Pick<RegistryPages, 'requested'>
   readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
   /** Observes each request for a tag or a digest at the second entry. */

@@ -10,7 +10,7 @@ const copy = { registry: 'r.test', repository: 'app', digest, path: [], masks: '
 
 for (const [status, reasonCode, isPulled] of [
   [200, 'local', true],
-  [404, 'daily-download', true],
+  [404, 'private-manifest', true],
   [404, 'private', false],
 ] as const)
   it(`a request for a masked copy's manifest that ends as ${reasonCode} starts ${isPulled ? 'a' : 'no'} pull from it`, () => {

@@ -66,6 +66,9 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     requests: [] as string[],
     methods: new Set<string | undefined>(),
     isDeclared: false,
+    isInUse: false,
+    /** The body of each manifest that can be downloaded, by digest. */
+    bodies: new Map<string, Uint8Array>(),
     /** Whether any node holds any image. */
     isHeld: true,
     delay: Promise.resolve(),
@@ -90,12 +93,13 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
       return void response
         .writeHead(Number(reply.slice(-3)), { 'docker-distribution-api-version': 'registry/2.0' })
         .end()
+    const body = method === 'GET' ? state.bodies.get(reference) : undefined
     response.writeHead(reply === 'ingress' ? 404 : repository === undefined ? 200 : reply, {
       'content-type': mediaTypes.ociManifest,
-      'content-length': 0,
+      'content-length': body?.length ?? 0,
       'docker-content-digest': isDigest(reference) ? reference : digestOf(reference),
     })
-    response.end()
+    response.end(body)
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
   cleanup.defer(() => server.close().closeAllConnections())
@@ -134,6 +138,7 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     cleanup.defer(() => withdrawals.settled())
     const rankOf = () => live().indexOf(announced)
     const checks = new WithdrawalChecks({
+      isInUse: () => state.isInUse,
       peers: { learn: (...query) => images.peers.learn(...query) },
       withdrawals,
       endpoints,

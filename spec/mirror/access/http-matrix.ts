@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { bootPath } from '../../../lib/base/core/boot-entry.ts'
 import { secondEntryPath } from '../../../lib/base/core/mirror-header.ts'
+import { PrivateManifests } from '../../../lib/mirror/tags/private-manifests.ts'
 import { installedSettings } from '../../support/installed.ts'
 import {
   type ClientKey,
@@ -188,7 +189,9 @@ async function isServed(
 }
 
 export function testRule([title, situation, expected]: Rule): void {
-  it(`access to an image ${title} does not depend on the node or its caches`, async () => {
+  it(`access to an image ${title} does not depend on the node or its caches`, async (t) => {
+    // As with Docker Hub, whose private manifests the cluster serves too. That exposes the most content to these requests.
+    t.mock.method(PrivateManifests.prototype, 'isLeftToRegistry', async () => false)
     await using nodes = await startHttpNodes(situation)
     await using mirrors = new AsyncDisposableStack()
     for (const node of [0, 1]) {
