@@ -349,3 +349,6 @@ export async function waitHolders(
     throw new Error(`${String(error)}; it knows [${known}]`, { cause: error })
   })
 }
+
+/** For `envOf`, if a test plays the kubelet. In a container, Starling cannot tell that its host has none. */
+export const besideKubelet = () => ({ container: 'lab' })

@@ -16,7 +16,7 @@ import { measure } from '../support/limits.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
-import { type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
+import { besideKubelet, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { type PasswordRegistry, setPrivate, startTokenRegistry } from './private-lab.ts'
 import { imageOf, outlook, sees } from './private-nodes.ts'
 
@@ -38,6 +38,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     lab = cleanup.use(
       await startLab({
         cri: true,
+        envOf: besideKubelet,
         mirrors: ['*'],
         starlingProxyUser: 'starling',
         releaseOf: (index) => releases.at(index - 1),

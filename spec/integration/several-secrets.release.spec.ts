@@ -7,7 +7,7 @@ import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
-import { type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
+import { besideKubelet, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { type LoginRegistry, type RepositoryRules, secrets, startLoginRegistry } from './login-registry.ts'
 import { setPrivate } from './private-lab.ts'
 import { imageOf, outlook } from './private-nodes.ts'
@@ -38,6 +38,7 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
       await startLab({
         nodes: 2,
         cri: true,
+        envOf: besideKubelet,
         starlingProxyUser: 'starling',
         releaseOf: (index) => used[index],
         configure: (config) => ({ ...config, ...installedSettings, ...managedHosts, public: settings }),
@@ -172,20 +173,6 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
     })
     for (const [index, { repository, current }] of images.entries())
       assert.equal(await pull(lab.node(index), repository, expired, valid), current)
-  })
-
-  it('with public.duringOutage, further secrets cost no requests of Starling either', async () => {
-    await onEachNode(({ starling }) =>
-      setPrivate(starling, 'credentials', { public: { duringOutage: true } }),
-    )
-    await onEachNode(async (node) => {
-      const repository = `team/${count++}`
-      front.rules.set(repository, { ...bearer, admits: 'valid', latencyMs: 300 })
-      await pull(node, repository, expired)
-      const requests = front.ownRequests.get(repository)
-      await pull(node, repository, expired, foreign, expired)
-      assert.equal(front.ownRequests.get(repository), requests)
-    })
   })
 
   describe('without private', () => {

@@ -55,7 +55,7 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     await Promise.all(nodes.map(({ starling }) => starling.start()))
   }
 
-  it('a refused one needs credentials, except in its namespace and on a standalone host', async () => {
+  it('a refused one needs credentials, except in its namespace', async () => {
     const { second, host, control, upstream } = world
     const image = await runInShop('team/closed')
     image.set({ admits: 'valid' })
@@ -67,8 +67,8 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     }
     await isReported(image.name)
 
-    assert.equal((await world.explain(host, image.name)).outcome, 'cluster')
-    for (const name of image.names) assert.equal(await world.pull(host, name), image.config.digest)
+    assert.equal((await world.explain(host, image.name)).outcome, 'credentials-required')
+    for (const name of image.names) assert.equal(await pulls(host, name), false)
     assert.ok(await world.starts(second, image.byDigest, shop))
     {
       using pod = world.schedule(second, image.name, shop)

@@ -5,7 +5,14 @@ import { ContainerdClient } from '../../../../lib/adapters/stores/containerd/cli
 import { trustFileNames } from '../../../../lib/base/config/trust-files.ts'
 import { withoutPort } from '../../../../lib/base/core/image-labels.ts'
 import type { StatusView } from '../../../../lib/base/core/ops-view.ts'
-import { digestOnDisk, holdersOf, madeUp, registry, startLab } from '../../../integration/containerd-lab.ts'
+import {
+  besideKubelet,
+  digestOnDisk,
+  holdersOf,
+  madeUp,
+  registry,
+  startLab,
+} from '../../../integration/containerd-lab.ts'
 import {
   pull,
   setPrivate,
@@ -36,6 +43,7 @@ export async function startRealWorld(mode: Mode, bin?: string, settings = {}) {
   const lab = undo.use(
     await startLab({
       cri: true,
+      envOf: besideKubelet,
       diskOf: (index) => join(disk, String(index)),
       releaseOf: (index) => releases.at(index - 1),
       configure: (config) => ({ ...config, ...settingsOf(mode, registries, settings) }),
