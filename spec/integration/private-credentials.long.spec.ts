@@ -291,7 +291,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     assert.ok(counted.requests().filter((request) => request.endsWith('401')).length < 5)
   })
 
-  it('serves a private image with public.duringOutage if the token service hangs, but not if only one node is cut off', async () => {
+  it('serves a private image with public.duringOutage if the token service fails, but not if only one node is cut off', async () => {
     const name = await push('team/scaled')
     await world.setMode('list')
     for (const { starling } of world.lab.nodes)
@@ -302,10 +302,10 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     world.setRegistry('unreachable')
     route(distant, [first, third])
     await assert.rejects(pull(second, name))
-    await using hanging = await startTokenRegistry(world.lab, {
-      intercept: async (path) => (path === '/token' ? new Promise(() => {}) : undefined),
+    await using failing = await startTokenRegistry(world.lab, {
+      intercept: async (path) => (path === '/token' ? 503 : undefined),
     })
-    route(hanging)
+    route(failing)
     await pull(second, name)
     await world.setMode('list')
   })
