@@ -227,14 +227,18 @@ export class WithdrawalChecks {
     return true
   }
 
-  /** A deleted tag is worth a report, even if its manifest remains. The deletion of a build that its tag has left is routine. */
+  /**
+   * A deleted tag is worth a report, even if its manifest remains. The deletion of a build that its tag has left is routine.
+   * No deletion ends a refusal or a block, so a closed build then needs a request of its own.
+   */
   async #requestByName(image: HeldImage, ignoresPause: boolean): Promise<ResponseState | undefined> {
     const { response, served } = await this.#request(image, ignoresPause)
-    const isSettled = response === undefined || response === 'deleted' || served.includes(image.digest)
+    const isClosed = closesImage(this.#options.withdrawals.stateOf(image))
+    const isSettled =
+      response === undefined || (response === 'deleted' && !isClosed) || served.includes(image.digest)
     if (isSettled || isDigest(image.reference)) return response
     const ofBuild = (await this.#request(byDigest(image, image.digest), ignoresPause)).response
-    const isReplaced = ofBuild === 'deleted' && !closesImage(this.#options.withdrawals.stateOf(image))
-    return isReplaced ? 'served' : ofBuild
+    return ofBuild === 'deleted' && !isClosed ? 'served' : ofBuild
   }
 
   async #request(image: HeldImage, ignoresPause = false) {
