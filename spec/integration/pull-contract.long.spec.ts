@@ -12,6 +12,7 @@ import {
   samples,
   slowCacheSample,
   tagSamples,
+  withdrawalSample,
 } from '../mirror/access/histories/contract/samples.ts'
 import type { Step } from '../mirror/access/histories/contract/steps.ts'
 import { describeFinding } from '../mirror/access/histories/run.ts'
@@ -45,6 +46,12 @@ describe('pulls with real containerd, compared with a node without Starling', { 
 
   it('keep the contract with a slow cache before a dead registry', { skip: beyondGate }, () =>
     run(5_000_000, slowCacheSample),
+  )
+
+  it(
+    'keep the contract through a block, a declared outage, a healthy minute and a refusal',
+    { skip: beyondGate },
+    () => run(6_000_000, withdrawalSample),
   )
 
   it('keep the contract in outages without a second entry in hosts.toml', { skip: beyondGate }, async (t) => {

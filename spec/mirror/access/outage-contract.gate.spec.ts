@@ -6,7 +6,9 @@ import { assertRules, simulations } from './histories/contract/simulate.ts'
 const firstSeed = simulationSeed(1)
 
 for (const [kind, seeds, title] of [
-  ['hosts', 8, 'hosts without a kubelet get only public images without their registry'],
+  ['faults', 10, 'pods follow the rules through several faults, which leave no trace after a healthy minute'],
+  ['hosts', 3, 'hosts without a kubelet get only public images without their registry'],
+  ['trusting-hosts', 3, 'hosts that choose so get private images in an outage, and never after a refusal'],
   [
     'imports',
     15,

@@ -47,6 +47,8 @@ interface NodesOptions {
   readonly importedDigest?: (name: string) => Digest | undefined
   /** With it, the nodes' own timers run their periodic work. */
   readonly time?: VirtualTime
+  /** Selects the nodes' keys, which decide where copies are kept. */
+  readonly seed?: number
   /** False on hosts without a kubelet. */
   readonly hasPods?: boolean
 }
@@ -59,7 +61,7 @@ export async function startNodes(
   config: () => NodeConfig & AccessSettings & Pick<SettingsSet, 'tagRules'>,
   dir: string,
   client: RegistryClient | (() => RegistryClient),
-  { importedDigest, time, hasPods = true }: NodesOptions = {},
+  { importedDigest, time, hasPods = true, seed = 0 }: NodesOptions = {},
 ) {
   let nowMs = 0
   let timers: { atMs: number; action: () => void }[] = []
@@ -74,7 +76,7 @@ export async function startNodes(
     const digest = importedDigest?.(name)
     return digest && ({ name, digest } as Build)
   }
-  const machines = Array.from({ length: nodeCount }, makeIdentity)
+  const machines = Array.from({ length: nodeCount }, (_, index) => makeIdentity(`${seed} ${index}`))
     .sort((a, b) => (a.peerId < b.peerId ? -1 : 1))
     .map((identity) => ({ ...identity, store: new SimulatedStore(clock.wallMs), epoch: 0 }))
   const handlers = new Map<string, Parameters<PeerRpc['handle']>[1]>()
@@ -270,7 +272,7 @@ export async function startNodes(
     const due = timers.filter(({ atMs }) => atMs <= clock.monotonicMs())
     timers = timers.filter(({ atMs }) => atMs > clock.monotonicMs())
     for (const { action } of due) action()
-    await setImmediate()
+    await (time?.idle() ?? setImmediate())
   }
 
   return {

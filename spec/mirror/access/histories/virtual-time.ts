@@ -11,6 +11,12 @@ const realTimeout = setTimeout
 
 const usesDisk = () => process.getActiveResourcesInfo().some((name) => /^(?:FSReq|CloseReq)/.test(name))
 
+/** Resolves once all running work waits for a timer. The disk takes no virtual time, so its speed changes no history. */
+async function idle(): Promise<void> {
+  for (await setImmediate(); usesDisk(); await setImmediate())
+    await new Promise((resolve) => realTimeout(resolve, 1))
+}
+
 /** Replaces this thread's timers and clocks, so that the nodes run their own periodic work and timeouts. */
 export function startVirtualTime() {
   mock.timers.enable({ apis: ['setTimeout', 'setInterval', 'Date'], now: startMs })
@@ -18,8 +24,9 @@ export function startVirtualTime() {
   performance.now = () => Date.now() - startMs
   return {
     clock: { monotonicMs: () => Date.now() - startMs, wallMs: () => Date.now() },
+    idle,
     tick: (durationMs: number) => mock.timers.tick(durationMs),
-    /** Lets time pass while the work waits for a timer. The disk takes no time. */
+    /** Lets time pass while the work waits for a timer. */
     async run<T>(work: Promise<T>): Promise<T> {
       let isSettled = false
       const settled = work.finally(() => {
@@ -27,11 +34,10 @@ export function startVirtualTime() {
       })
       settled.catch(() => {})
       for (const endMs = Date.now() + hangMs; Date.now() < endMs;) {
-        await setImmediate()
+        await idle()
         await setImmediate()
         if (isSettled) return settled
-        if (usesDisk()) await new Promise((resolve) => realTimeout(resolve, 1))
-        else mock.timers.tick(stepMs)
+        if (!usesDisk()) mock.timers.tick(stepMs)
       }
       throw new WaitTimeoutError(hangMs, 'the node responds')
     },

@@ -23,6 +23,8 @@ interface Copy extends Build {
   readonly node: number
   /** The registry itself serves it anonymously, and neither an import nor other endpoints have interfered since its pull. */
   isProtected: boolean
+  /** The registry may have refused Starling's first request for it, so it counts as private. */
+  wasLocked: boolean
 }
 
 /** The traces of faults, none of which may outlast a healthy minute. */
@@ -148,7 +150,7 @@ export class Facts {
 
   /**
    * Exception: a node knows of a rate limit for five minutes, because it pauses its own requests and so cannot see the end. Until then,
-   * it may take a new limit for the same one, and notice a withdrawal only with its next recheck.
+   * it may take a new fault for the same limit, and notice a withdrawal or a new public build only with a later request.
    */
   mayPause(node: number): boolean {
     return (this.#limitSeconds[node] ?? 0) > 0
@@ -176,8 +178,11 @@ export class Facts {
     const [withdrawal, build] = [withdrawals[this.state], this.newest(pull)]
     if (withdrawal === undefined || build === undefined || !('tag' in pull) || this.mayPause(pull.node))
       return
-    if (build === this.published(pull) && this.importOf(pull) === undefined)
-      this.#faults.standings.set(keyOf({ ...pull, build }), [withdrawal])
+    if (build !== this.published(pull) || this.importOf(pull) !== undefined) return
+    const key = keyOf({ ...pull, build })
+    // A refusal does not show that a block has ended.
+    const block = this.#faults.standings.get(key)?.filter((standing) => standing === 'blocked') ?? []
+    this.#faults.standings.set(key, [...new Set([withdrawal, ...block])])
   }
 
   /** Call after judging a pull. */
@@ -196,15 +201,17 @@ export class Facts {
     // A pull that stores nothing leaves no trace of the registry's response to containerd.
     if ('tag' in pull && (wasSeenByStarling || this.#tags.on(node, pull) !== build))
       this.#tags.set(node, pull, build, from)
-    const copy = { node, repository, build, isProtected: false }
+    const isOwn = (one: Copy) => [node, keepers].includes(one.node) && sameBuild(one, { repository, build })
+    const wasLocked = this.state === 'locked' || this.#copies.some((one) => isOwn(one) && one.wasLocked)
+    const copy = { node, repository, build, isProtected: false, wasLocked }
     const wasProtected = this.#copies.some((one) => one.isProtected && sameBuild(one, copy))
     this.#copies.push(copy)
     const wasImported = this.#everImported.some((one) => one.repository === repository)
     if (this.endpoints !== 'registry' || wasImported || !isPublic(copy)) return
-    if (wasProtected || (from === 'registry' && this.state === 'up' && !pull.isBrieflyLimited))
-      copy.isProtected = true
-    // Exception: a repository that becomes public may be noticed only within a day.
-    else if (from === 'registry' && this.state !== 'locked') this.#faults.unverified.push(copy)
+    // Exception: a repository that becomes public is noticed when a node downloads its build, and otherwise within a day.
+    const isVisible = from === 'registry' && !wasLocked
+    copy.isProtected = wasProtected || (isVisible && this.state === 'up' && !pull.isBrieflyLimited)
+    if (isVisible) this.#faults.unverified.push(copy)
     this.#mayNotice(copy)
   }
 
@@ -259,11 +266,16 @@ export class Facts {
       case 'registry':
         this.state = step.state
         if (step.state.endsWith('limit')) this.#limitSeconds.fill(limitSeconds)
-        for (const copy of this.#copies) this.#mayNotice(copy)
+        for (const copy of this.#copies) {
+          copy.wasLocked ||= !copy.isProtected && withdrawals[step.state] === 'refused'
+          this.#mayNotice(copy)
+        }
         return
       case 'recover':
         this.state = 'up'
-        for (const build of this.#faults.unverified)
+        for (const build of this.#faults.unverified.filter(
+          (one) => !one.wasLocked && !this.mayPause(one.node),
+        ))
           for (const copy of this.#copies) copy.isProtected ||= sameBuild(copy, build)
         this.#faults = new Faults()
         for (const [node, seconds] of this.#limitSeconds.entries()) this.#limitSeconds[node] = seconds - 60

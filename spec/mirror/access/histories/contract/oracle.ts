@@ -54,12 +54,16 @@ function responseTo(pull: Pull, facts: Facts): Response {
   const isAccepted = pull.hasCredentials && !pull.isRevoked
   // Rule 5: the operator decides.
   if (facts.isDeclared || outages.includes(state)) return 'fails'
+  // The first attempt meets the limit, and the retry a refusal.
+  if (pull.isBrieflyLimited) return 'unclear'
   // Only a pod's status shows that the limit also applies to its credentials.
-  if (state === 'limit' || pull.isBrieflyLimited) return pull.namespace === undefined ? 'unclear' : 'limits'
+  if (state === 'limit') return pull.namespace === undefined ? 'unclear' : 'limits'
   if (state === 'blocked') return facts.published(pull) === undefined ? 'refuses' : 'blocks'
   // Only a pod's status shows this error, and it is ambiguous beside the refusal of another secret.
   if (state === 'broken-storage' && isAccepted && pull.namespace !== undefined)
     return pull.hasStaleSecret ? 'unclear' : 'fails'
+  // The registry fails for every node's Starling, and for some of the pod's requests.
+  if (state === 'hiccup') return 'unclear'
   // A pod's author can exhaust an account's limit on purpose, so that counts as a refusal too.
   return 'refuses'
 }
@@ -112,10 +116,12 @@ export function allowedOutcomes(pull: Pull, { control, resolved }: Observed, fac
   // Rule 1.
   const imported = facts.importOf(pull)
   if (imported !== undefined) return [imported]
+  const orCluster = () => fromCluster(pull, facts).filter((build) => build !== failure)
   // Exception: only a pod with the policy `Always` waits for the end of a limit, and a node waits once for each limit.
   const isPatient = pull.namespace !== undefined && pull.policy === undefined && !facts.mayPause(pull.node)
-  if (control !== undefined && pull.isBrieflyLimited && !isPatient)
-    return [control, ...fromCluster(pull, facts).filter((build) => build !== failure)]
+  if (control !== undefined && pull.isBrieflyLimited && !isPatient) return [control, ...orCluster()]
+  // Exception: revoked secrets work during a declared outage, so the kubelet may never try the pod's next one.
+  if (control !== undefined && facts.isDeclared && pull.hasStaleSecret) return [control, ...orCluster()]
   if (control !== undefined) return [control]
   return resolved === undefined ? fromCluster(pull, facts) : afterResolution(pull, resolved, facts)
 }
@@ -124,7 +130,7 @@ export function allowedOutcomes(pull: Pull, { control, resolved }: Observed, fac
 function allowedBackOffs(pull: Pull, { control }: Observed, { build }: Result, facts: Facts): number {
   if (facts.importOf(pull) !== undefined) return 0
   if (control !== undefined) return pull.isBrieflyLimited ? 1 : 0
-  if (['failing', 'unreachable', 'stalled'].includes(facts.state)) return 0
+  if (['failing', 'unreachable', 'stalled'].includes(facts.state) && !facts.mayPause(pull.node)) return 0
   // Without a kubelet, no further credentials and no retry follow.
   const isOpen = build !== undefined && facts.mustBePublic({ repository: pull.repository, build })
   return facts.isStandalone && isOpen ? 0 : 1

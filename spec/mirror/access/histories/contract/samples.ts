@@ -178,15 +178,12 @@ export const slowCacheSample: readonly Step[] = [
 export const namespaceSample: readonly Step[] = [
   ...['shop', 'bank'].flatMap((namespace, build) => [
     push(shop, build),
-    { ...pull(shop, build, true), namespace },
+    { ...pull(shop, 0, true), namespace },
   ]),
   ...(['failing', 'maintenance'] as const).flatMap((state) => [
     registry(state),
     ...['shop', 'bank', 'guest', 'shop'].flatMap((namespace) =>
-      [namespace === 'shop' ? 0 : 1].map((node) => ({
-        ...pull(shop, node, namespace !== 'guest'),
-        namespace,
-      })),
+      [0, 1].map((node) => ({ ...pull(shop, node, namespace !== 'guest'), namespace })),
     ),
   ]),
 ]
@@ -199,8 +196,51 @@ const runsShop = [push(shop, 0), podOf('shop', shop, 0)]
 const runsWeb = [push(web, 0), podOf('shop', web, 0)]
 const everyPod = (name: Tag, node = 1) => ['guest', 'shop'].map((namespace) => podOf(namespace, name, node))
 
-/** One history for each situation of the rules. Only the simulation has pods. */
+const withdrawnBeforeOutage = (state: RegistryState): Step[] => [
+  ...runsWeb,
+  registry(state),
+  ...everyPod(web),
+  registry('failing'),
+  { type: 'wait', seconds: 130 },
+  ...everyPod(web),
+  recover,
+  registry('failing'),
+  podOf('guest', web, 2),
+]
+
+/** Version 0.15.0 broke the rules in each. Only the simulation has pods. */
+export const quickPodSamples: Readonly<Record<string, readonly Step[]>> = {
+  'a rotated secret and a refusal of all clients leave a namespace its image': [
+    ...runsShop,
+    podOf('shop', shop, 1, { isRevoked: true }),
+    registry('refusing'),
+    podOf('shop', shop, 0),
+    recover,
+    registry('unreachable'),
+    ...everyPod(shop),
+  ],
+  'a pod with the policy Always outlasts a brief limit': [
+    ...runsWeb,
+    push(web, 1),
+    podOf('guest', web, 1, { isBrieflyLimited: true }),
+  ],
+  "an outage takes no node's tag back to another namespace's older build": [
+    ...runsShop,
+    push(shop, 1),
+    podOf('bank', shop, 1),
+    registry('failing'),
+    podOf('shop', shop, 1),
+    podOf('bank', shop, 1),
+    podOf('shop', shop, 2),
+  ],
+  'an image that was blocked before an outage is public after a healthy minute':
+    withdrawnBeforeOutage('blocked'),
+}
+
+/** One history for each further situation of the rules. */
 export const podSamples: Readonly<Record<string, readonly Step[]>> = {
+  'an image that was refused before an outage is public after a healthy minute':
+    withdrawnBeforeOutage('locked'),
   'a deleted private tag leaves a namespace its other tags': [
     ...runsShop,
     push({ ...shop, tag: 'main' }, 1),
@@ -209,15 +249,6 @@ export const podSamples: Readonly<Record<string, readonly Step[]>> = {
     podOf('shop', { ...shop, tag: 'main' }, 1),
     recover,
     registry('failing'),
-    ...everyPod(shop),
-  ],
-  'a rotated secret and a refusal of all clients leave a namespace its image': [
-    ...runsShop,
-    podOf('shop', shop, 1, { isRevoked: true }),
-    registry('refusing'),
-    podOf('shop', shop, 0),
-    recover,
-    registry('unreachable'),
     ...everyPod(shop),
   ],
   "a lasting limit gives every pod the cluster's build": [
@@ -229,22 +260,14 @@ export const podSamples: Readonly<Record<string, readonly Step[]>> = {
     ...everyPod(web),
     ...everyPod(shop),
   ],
-  ...Object.fromEntries(
-    (['blocked', 'locked'] as const).map((state) => [
-      `a public image that was ${state} before an outage is public after a healthy minute`,
-      [
-        ...runsWeb,
-        registry(state),
-        ...everyPod(web),
-        registry('failing'),
-        ...everyPod(web),
-        { type: 'wait', seconds: 85 },
-        recover,
-        registry('failing'),
-        ...everyPod(web, 2),
-      ] satisfies Step[],
-    ]),
-  ),
+  'a deleted public tag that was refused for a while starts after a healthy minute': [
+    ...runsWeb,
+    registry('locked'),
+    podOf('guest', web, 1),
+    { type: 'delete', ...web },
+    recover,
+    podOf('guest', web, 1),
+  ],
   "only a declaration overrules an account's limit and a block": [
     ...runsShop,
     ...runsWeb,
@@ -292,4 +315,22 @@ export const hostSample: readonly Step[] = [
     { ...pull(shop, 1, true), isRevoked: true },
     pull(web, 1),
   ]),
+]
+
+/** It needs no pod, so real containerd can play it too. */
+export const withdrawalSample: readonly Step[] = [
+  ...heldWeb,
+  registry('blocked'),
+  pull(web, 1),
+  registry('failing'),
+  declare(true),
+  pull(web, 1),
+  declare(false),
+  recover,
+  registry('failing'),
+  pull(web, 1),
+  registry('locked'),
+  pull(web, 1),
+  push(web, 1),
+  { ...pull(web, 1, true), hasStaleSecret: true },
 ]

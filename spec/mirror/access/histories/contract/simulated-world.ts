@@ -87,6 +87,7 @@ function errorOf(status: number, url: string): string {
 
 /** Nodes in this process and in virtual time. Containerd and the import plugin are simulated by the names and labels that they write. */
 export async function startSimulatedContract({
+  seed = 0,
   hasSecondEntry = true,
   installation = 'kubernetes' as Installation,
 } = {}): Promise<ContractWorld & AsyncDisposable> {
@@ -130,7 +131,7 @@ export async function startSimulatedContract({
   let stopped: number | undefined
   const importedDigest = (name: string) => imports.get(name)?.at(-1)
   const nodes = cleanup.use(
-    await startNodes(() => settings, dir, clientOf, { importedDigest, time, hasPods }),
+    await startNodes(() => settings, dir, clientOf, { importedDigest, time, hasPods, seed }),
   )
   let stagedCount = 0
 

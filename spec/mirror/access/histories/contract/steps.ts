@@ -283,7 +283,7 @@ export function* randomFaultSteps(rng: Rng, installation: Installation): Generat
     if (chance < 0.55) yield oddPull()
     else if (chance < 0.7) yield push(pick(names))
     else if (chance < 0.8) yield { type: 'evict', ...pick(pushed), node: pick([0, 1]) }
-    else if (chance < 0.9) yield { type: 'wait', seconds: pick([5, 30, 85]) }
+    else if (chance < 0.9) yield { type: 'wait', seconds: pick([5, 30, 130]) }
     else if (chance < 0.95) yield { type: 'restart', node: pick([0, 1, 2]) }
     else yield { type: 'delete', ...pick(names) }
   }
