@@ -17,9 +17,9 @@ import { decidingUrls } from '../mirror/access/deciding-urls.ts'
 import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../mirror/access/declared-outages.ts'
 import { heldDigests } from '../mirror/access/held-digests.ts'
 import { LimitedPulls } from '../mirror/access/limited-pulls.ts'
-import { NamespaceAccess, type UseRecords } from '../mirror/access/namespace-access.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { SilentRegistries } from '../mirror/access/silent-registries.ts'
+import { OutageFacts, type UseRecords } from '../mirror/admission/outage-facts.ts'
 import type { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import type { OutageHints } from '../mirror/tags/outage-hints.ts'
 import type { PullAttempts } from '../mirror/tags/pull-attempts.ts'
@@ -104,12 +104,12 @@ export function createOutages(
   )
   const tagOf = ({ registry, repository, reference: tag }: PulledName) => ({ registry, repository, tag })
   const endsAtLimit = shareReads((name: PulledName) => client.endsAtLimit(tagOf(name)))
-  const namespaces = new NamespaceAccess({
+  const namespaces = new OutageFacts({
     limits: new LimitedPulls({
       isLimited: async (name) => (await isStillLimited(name)) && endsAtLimit(name),
       clock,
     }),
-    servesAnyPod,
+    audience: () => settings().outageAudience,
     held: (name) => heldDigests(catalog, name),
     choose: async (name) =>
       isDigest(name.reference) ? name.reference : (await builds.choose(tagOf(name))).digest,

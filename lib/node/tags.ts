@@ -14,7 +14,9 @@ import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { byDigest } from '../mirror/access/verdict.ts'
 import { withdrawalProblems } from '../mirror/access/withdrawal-problems.ts'
 import { FailedPulls } from '../mirror/activity/failed-pulls.ts'
-import { buildFacts } from '../mirror/tags/build-facts.ts'
+import { buildFacts } from '../mirror/admission/build-facts.ts'
+import { ReplacedBuilds } from '../mirror/admission/replaced-builds.ts'
+import { TagFacts } from '../mirror/admission/tag-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import { notesFile } from '../mirror/tags/notes-file.ts'
 import { originalNamesIn } from '../mirror/tags/original-names.ts'
@@ -22,11 +24,9 @@ import { OutageHints } from '../mirror/tags/outage-hints.ts'
 import { PrivateManifests } from '../mirror/tags/private-manifests.ts'
 import { PullAttempts } from '../mirror/tags/pull-attempts.ts'
 import { RegistryPages } from '../mirror/tags/registry-pages.ts'
-import { ReplacedBuilds } from '../mirror/tags/replaced-builds.ts'
 import { ServedPulls } from '../mirror/tags/served-pulls.ts'
 import { TagNotes } from '../mirror/tags/tag-notes.ts'
 import { TagPulls } from '../mirror/tags/tag-pulls.ts'
-import { TagResolver } from '../mirror/tags/tag-resolver.ts'
 import type { NodeTags, PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
 import { createOutages, type OutageOptions } from './outages.ts'
 import { StandaloneHost } from './standalone-host.ts'
@@ -139,12 +139,12 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     metrics,
   })
   const newNodes = {
-    resolver: new TagResolver(merge(stateless, { pulls: new TagPulls(clock), check: requestTag })),
+    resolver: new TagFacts(merge(stateless, { pulls: new TagPulls(clock), check: requestTag })),
     isDeclared: (registry: string): boolean => outages.declarations.has(registry),
     hostsOf: (registry: string) => client.allHostsOf(registry),
     limitOf: (registry: string) => upstream.limitOf(registry),
   }
-  const resolver = new TagResolver(
+  const resolver = new TagFacts(
     complete(stateless, {
       onDecision: (name, decision) => replaced.decided(name, decision),
       acceptsOldBuild: async (name) => outages.declarations.has(name.registry) || replaced.isAccepted(name),

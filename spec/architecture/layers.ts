@@ -25,6 +25,7 @@ const layers: readonly (readonly string[])[] = [
   ],
   ['adapters/hosts-toml', 'mirror/access'],
   ['mirror/tags'],
+  ['mirror/admission'],
   ['adapters/containerd-config', 'cluster/trust', 'mirror/routing', 'mirror/activity'],
   ['images/copies'],
   [
@@ -61,6 +62,7 @@ const pureFolders = [
   'lib/adapters/upstream/endpoint-state.ts',
   'lib/mirror/access/rules/',
   'lib/mirror/tags/rules/',
+  ...['admit', 'clients', 'facts', 'questions', 'reasons'].map((name) => `lib/mirror/admission/${name}.ts`),
   'lib/mirror/activity/rules/',
   'lib/cluster/membership/machine/',
   'lib/cluster/catalog/replica/',

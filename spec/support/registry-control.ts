@@ -3,13 +3,13 @@ import { OfferFilter } from '../../lib/base/core/reference.ts'
 import { systemClock } from '../../lib/base/system/clock.ts'
 import { RequestAccess } from '../../lib/mirror/access/request-access.ts'
 import { FailedPulls } from '../../lib/mirror/activity/failed-pulls.ts'
+import { TagFacts } from '../../lib/mirror/admission/tag-facts.ts'
 import { createRegistryControl, type RegistryControlOptions } from '../../lib/mirror/routing/control.ts'
 import { ClusterBuilds, type ClusterBuildsOptions } from '../../lib/mirror/tags/cluster-builds.ts'
 import { MachineTags } from '../../lib/mirror/tags/machine-tags.ts'
 import { originalNamesIn } from '../../lib/mirror/tags/original-names.ts'
 import { PullAttempts } from '../../lib/mirror/tags/pull-attempts.ts'
 import { TagPulls } from '../../lib/mirror/tags/tag-pulls.ts'
-import { TagResolver } from '../../lib/mirror/tags/tag-resolver.ts'
 import { TagSource } from '../../lib/mirror/tags/tag-source.ts'
 import { resolvedAccess } from './access-settings.ts'
 import { recordingLog, recordingMetrics } from './fake-cluster.ts'
@@ -52,7 +52,7 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
     check: async () => ({ state: 'no-upstream' }) as const,
   }
   const builds = new ClusterBuilds({ ...parts, ...common })
-  const resolver = new TagResolver({
+  const resolver = new TagFacts({
     ...common,
     builds,
     isUnavailable: async () => false,

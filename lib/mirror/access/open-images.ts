@@ -63,18 +63,16 @@ export class OpenImages {
     return [...this.#hosts].flatMap(([name, hosts]) => (hosts === 'none' ? [name] : [])).sort()
   }
 
-  /**
-   * Judges an image by this node's present knowledge. Never waits.
-   * @param outage the facts about a pull in an outage
-   */
-  accessOf(
-    image: HeldImage,
-    outage?: Pick<ImageFacts, 'podRecords' | 'isDown' | 'isOutageProven' | 'failsForContainerd'>,
-  ): ImageAccess {
+  /** Set only for a registry without usable hosts. Never waits. */
+  hostsOf(registry: string): ImageFacts['hosts'] {
+    return this.#hosts.peek(registry)
+  }
+
+  /** Judges an image by this node's present knowledge. Never waits. */
+  accessOf(image: HeldImage): ImageAccess {
     const { evidence, grants, settings } = this.#options
     const { registry } = image
     return imageAccess(settings(), image, {
-      ...outage,
       verdict: evidence.verdictOfImage(image),
       hosts: this.#hosts.peek(registry),
       hasNeverResponded: !evidence.wasReached(registry),

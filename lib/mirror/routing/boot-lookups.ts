@@ -15,10 +15,10 @@ import {
 } from '../../base/core/lookup.ts'
 import { upTo } from '../../base/system/within.ts'
 import type { OutageWitnesses } from '../access/outage-witnesses.ts'
+import { createReferences, type ReferencesOptions, type Resolved } from '../admission/references.ts'
+import type { TagFacts } from '../admission/tag-facts.ts'
 import type { ClusterBuilds } from '../tags/cluster-builds.ts'
 import { originalNamesIn } from '../tags/original-names.ts'
-import { createReferences, type ReferencesOptions, type Resolved } from '../tags/references.ts'
-import type { TagResolver } from '../tags/tag-resolver.ts'
 import type { TagSource } from '../tags/tag-source.ts'
 import { nextHostOf } from './next-host.ts'
 import { findInOtherRegistries, type OtherRegistriesOptions } from './other-registries.ts'
@@ -35,7 +35,7 @@ const decisionMs = 4_500
 /** The counterparts of `TagServices` for new nodes. */
 export interface NewNodeTags {
   /** It knows no earlier pull, and its checks reuse none. */
-  readonly resolver: Pick<TagResolver, 'begin'>
+  readonly resolver: Pick<TagFacts, 'begin'>
   /** Whether an operator has declared the registry down. */
   readonly isDeclared: (registry: string) => boolean
   readonly hostsOf: RegistryClient['allHostsOf']

@@ -18,10 +18,11 @@ import type { ClusterHost } from '../../cluster/network/host.ts'
 import type { UdpTransport } from '../../cluster/network/udp-transport.ts'
 import type { CloneGuard } from '../../cluster/peers/clone-guard.ts'
 import type { DeclaredOutages } from '../access/declared-outages.ts'
-import type { NamespaceAccess } from '../access/namespace-access.ts'
 import type { ImageAccessService } from '../access/service.ts'
 import type { LoadNetwork } from '../activity/cluster-load.ts'
 import type { FailedPulls } from '../activity/failed-pulls.ts'
+import type { OutageFacts } from '../admission/outage-facts.ts'
+import type { TagServices } from '../admission/references.ts'
 import type { FlightMemory } from '../flights/options.ts'
 import type { FlightsService } from '../flights/service.ts'
 import type { IntegrityService } from '../registry/integrity/service.ts'
@@ -32,7 +33,6 @@ import type { QuarantineService } from '../routing/quarantine/service.ts'
 import type { SilenceView } from '../routing/ranking/peer-records.ts'
 import type { UnfinishedLayers } from '../routing/unfinished.ts'
 import type { MachineTags } from '../tags/machine-tags.ts'
-import type { TagServices } from '../tags/references.ts'
 import type { TagNotes } from '../tags/tag-notes.ts'
 import type { AvoidedOf } from './avoided-peers.ts'
 import type { CarrierRules } from './carriers.ts'
@@ -75,7 +75,7 @@ export interface NodeTags extends TagServices {
   readonly newNodes: NewNodeTags
   readonly notes: TagNotes
   readonly failures: FailedPulls
-  readonly namespaces: NamespaceAccess
+  readonly namespaces: OutageFacts
   /** Connects the records of namespaces with this node's containers. */
   followUses(lastUseMs: LastUse): void
   readonly declarations: DeclaredOutages

@@ -8,8 +8,8 @@ import { stopsLookups } from '../../base/core/rate-limit.ts'
 import { type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { within } from '../../base/system/within.ts'
-import { adviceOn, type OutageProof } from '../../mirror/access/outage-decision.ts'
 import type { ImageReason } from '../../mirror/access/rules/image-access.ts'
+import { adviceOn, outageProofs as proofs } from '../../mirror/admission/reasons.ts'
 import type { Authorization } from './explain-outcome.ts'
 import { type Step, stepsOf } from './explain-step.ts'
 import { outlookDetails } from './outage-outlook.ts'
@@ -53,16 +53,6 @@ export interface AccessFindings {
   readonly authorization?: Authorization | undefined
   /** How the request to the registry failed, if that revealed an outage. */
   readonly outage?: string | undefined
-}
-
-const proofs: Readonly<Record<OutageProof, string>> = {
-  confirmed: 'the registry is down for this node and its peers',
-  reported: 'their status has a server error of the registry',
-  limited: 'the registry has a rate limit for this node',
-  page: 'the registry sends a web page',
-  declared: 'the registry is declared down',
-  'no-endpoint': 'containerd has no endpoint for the registry',
-  refused: 'the image was public, and the registry now requires credentials',
 }
 
 const anyPod = 'any pod can pull it, because public.duringOutage is true'
@@ -129,8 +119,11 @@ export async function explainPrivate(
     return result('bad', `it was public, but ${registry} now blocks it`, 'policy', fix)
   }
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))
+  const hasSecondEntry = access?.hasSecondEntry?.(registry) === true
   const inOutage =
-    held !== null && isDigest(held) ? tags.namespaces.inOutage({ ...name, digest: held }) : undefined
+    held !== null && isDigest(held)
+      ? tags.namespaces.inOutage({ ...name, digest: held }, hasSecondEntry)
+      : undefined
   if (isAlone && inOutage?.reason === 'public-during-outage')
     return result('warning', `${anyPod}: ${proofs['no-endpoint']}`, 'any-pod')
   if (isAlone && inOutage?.reason === 'namespaces')
@@ -138,7 +131,6 @@ export async function explainPrivate(
   if (isAlone)
     return result('bad', who, 'unknown', `configure an endpoint for the registry, or ${publishingFix(name)}`)
   const isDown = upstream.unreachable().some((known) => known.registry === registry)
-  const hasSecondEntry = access?.hasSecondEntry?.(registry) === true
   const deciding = hasSecondEntry ? tags.namespaces.decide(name, 'second') : undefined
   // The recorded response may be a day old, and a name that was assigned locally has none.
   const probe =

@@ -10,7 +10,7 @@ import { visitInSlices } from '../../base/system/slices.ts'
 import { upTo } from '../../base/system/within.ts'
 import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import type { HeldImage } from '../../mirror/access/verdict.ts'
-import { isSharedTag } from '../../mirror/tags/references.ts'
+import { isSharedTag } from '../../mirror/admission/references.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { remedyOf } from './outage-remedy.ts'
 import { nameOf, PullParts } from './pull-parts.ts'
@@ -178,16 +178,8 @@ const isExamined = ({ kept, running }: ImageView, total: number) => !isLongList(
 const hasSecondEntry = ({ registry }: HeldImage, { settings }: OutlookSources) =>
   settings.current().access?.hasSecondEntry?.(registry) === true
 
-/** While the registry has an endpoint, only the second entry serves a private image. */
-function accessInOutage(
-  image: HeldImage,
-  { imageAccess: { images, settings }, tags: { namespaces } }: PeerNetwork,
-  sources: OutlookSources,
-) {
-  return hasSecondEntry(image, sources) || settings().hasNoUpstream?.(image.registry)
-    ? namespaces.inOutage(image)
-    : images.accessOf(image)
-}
+const accessInOutage = (image: HeldImage, { tags }: PeerNetwork, sources: OutlookSources) =>
+  tags.namespaces.inOutage(image, hasSecondEntry(image, sources))
 
 function isHeld(
   { registry, repository, reference, digest }: HeldImage,

@@ -7,8 +7,8 @@ import type { Digest } from '../../../lib/base/core/digest.ts'
 import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
 import { type PodSandbox, userIdOf } from '../../../lib/base/core/pods.ts'
 import { LimitedPulls } from '../../../lib/mirror/access/limited-pulls.ts'
-import { NamespaceAccess } from '../../../lib/mirror/access/namespace-access.ts'
 import { type ImageFacts, imageAccess } from '../../../lib/mirror/access/rules/image-access.ts'
+import { OutageFacts } from '../../../lib/mirror/admission/outage-facts.ts'
 import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
 
 export const digest = fakeDigest('api')
@@ -74,17 +74,17 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     reference = held.reference,
   } = situation
   const withdrawalOf = (build: { digest: Digest }) => situation.withdrawn?.[build.digest]
-  return new NamespaceAccess({
+  return new OutageFacts({
     hasTriedAll: async () => situation.hasTriedAll === true,
     images: {
       withdrawalOf,
-      accessOf: (name, more) =>
+      hostsOf: () => facts?.hosts,
+      accessOf: (name) =>
         name.digest === situation.publicBuild
           ? { isOpen: true, reason: 'public' }
           : imageAccess(configOf(mode).access, name, {
               hasNeverResponded: false,
               withdrawal: withdrawalOf(name),
-              ...more,
               ...facts,
             }),
     },
@@ -98,7 +98,7 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
       taggedMs: (name, build) =>
         name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,
     },
-    servesAnyPod: () => mode === 'true',
+    audience: () => configOf(mode).access.outageAudience,
     held: () => [older, digest],
     choose: async () => digest,
     newestOf: async (_, builds) =>

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { ListPods, PodFacts } from '../../../lib/base/core/pods.ts'
-import { ReplacedBuilds } from '../../../lib/mirror/tags/replaced-builds.ts'
+import { ReplacedBuilds } from '../../../lib/mirror/admission/replaced-builds.ts'
 import { a, b, name } from './tag-cluster.ts'
 
 const image = 'registry.test/web:main'
@@ -52,8 +52,7 @@ it('a replaced build is reported while the node has it, until the registry confi
   const builds = new ReplacedBuilds({ listPods: undefined, isOwn: (_, digest) => digest === own })
   const codes = () => builds.problems().map(({ code }) => code)
   const served = { basis: 'unchecked', detail: '', build: { digest: b } } as const
-  const confirm = (digest: typeof a) =>
-    builds.decided(name, { basis: 'unchanged', detail: '', digest, head: undefined })
+  const confirm = (digest: typeof a) => builds.decided(name, { basis: 'unchanged', detail: '', digest })
   builds.decided(name, served)
   assert.deepEqual(codes(), [])
   builds.decided(name, { ...served, isReplaced: true })

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { TagNote } from '../../../lib/base/core/cluster.ts'
+import { TagFacts } from '../../../lib/mirror/admission/tag-facts.ts'
 import { ClusterBuilds } from '../../../lib/mirror/tags/cluster-builds.ts'
 import type { MachineTag, MachineTagOptions } from '../../../lib/mirror/tags/machine-tags.ts'
 import { TagPulls } from '../../../lib/mirror/tags/tag-pulls.ts'
-import { TagResolver } from '../../../lib/mirror/tags/tag-resolver.ts'
 import { fakeDigest, recordingMetrics } from '../../support/fake-cluster.ts'
 
 const name = { registry: 'r.test', repository: 'app', tag: '1' }
@@ -24,7 +24,7 @@ function resolverWith(known: readonly TagNote[], { isUnrestricted = false, depen
   }
   const notes = { of: () => [...known], isOwn: () => false, served() {} }
   const clock = { monotonicMs: () => 0, wallMs: () => 0 }
-  return new TagResolver({
+  return new TagFacts({
     builds: new ClusterBuilds({
       catalog: { findTag: () => ({ state: 'disputed', sides: sides() }) },
       machineTags: { known: last, find: async (...query) => last(...query) },

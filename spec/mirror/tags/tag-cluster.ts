@@ -3,12 +3,12 @@ import type { StoreChange } from '../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../lib/base/core/digest.ts'
 import type { MirrorEntry } from '../../../lib/base/core/lookup.ts'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
+import { TagFacts, type TagFactsOptions } from '../../../lib/mirror/admission/tag-facts.ts'
 import { ClusterBuilds } from '../../../lib/mirror/tags/cluster-builds.ts'
 import { MachineTags } from '../../../lib/mirror/tags/machine-tags.ts'
 import type { SavedNotes } from '../../../lib/mirror/tags/notes-file.ts'
 import { TagNotes } from '../../../lib/mirror/tags/tag-notes.ts'
 import { TagPulls } from '../../../lib/mirror/tags/tag-pulls.ts'
-import { TagResolver, type TagResolverOptions } from '../../../lib/mirror/tags/tag-resolver.ts'
 import { fakeCatalog, fakeDigest, fakeMembership, recordingMetrics } from '../../support/fake-cluster.ts'
 
 export const name: TagName = { registry: 'registry.test', repository: 'web', tag: 'main' }
@@ -37,7 +37,7 @@ function contentOf(target: Digest, origin: Origin) {
 }
 
 /** Nodes that share one view of the tag and of each other's notes. */
-export function createCluster(options: Partial<TagResolverOptions> = {}) {
+export function createCluster(options: Partial<TagFactsOptions> = {}) {
   const builds = new Map<number, Digest>()
   const announced = new Map<number, readonly TagNote[]>()
   const saved = new Map<number, SavedNotes>()
@@ -102,7 +102,7 @@ export function createCluster(options: Partial<TagResolverOptions> = {}) {
         )
       },
     })
-    const tags = new TagResolver({
+    const tags = new TagFacts({
       builds: new ClusterBuilds({
         catalog,
         machineTags,

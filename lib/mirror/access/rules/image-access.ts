@@ -1,4 +1,4 @@
-// The only rule for "may this image be pulled without its registry's consent?". Serving, `images`, `explain`, `check` and `spread` all call it.
+// The only rule for "may any pod pull this image without its registry's consent?". Serving, `images`, `explain`, `check` and `spread` all call it.
 
 import { isUnderPrefix } from '../../../base/core/prefixes.ts'
 import type { AccessSettings } from '../../../base/core/settings.ts'
@@ -27,16 +27,9 @@ export interface ImageFacts {
   /** Containerd has no host for the registry, or Starling cannot read the hosts. */
   readonly hosts?: 'none' | 'unknown' | undefined
   readonly hasNeverResponded?: boolean
-  /** For each pod that may be pulling: whether its namespace has run the repository with the same pull secrets. */
-  readonly podRecords?: readonly boolean[] | undefined
-  /** Containerd fails at the registry even without credentials. It matters only if the registry has never responded to Starling. */
-  readonly failsForContainerd?: boolean
-  /** Containerd's own result or an operator establishes that the registry does not serve the pull, so Starling's view of the registry does not matter. */
-  readonly isOutageProven?: boolean
-  /** Starling's own requests fail, on this node and its peers. */
-  readonly isDown?: boolean
 }
 
+/** Only a prediction for an outage has the reason `public-during-outage` or `namespaces`. */
 export type ImageReason =
   | 'unrestricted'
   | 'public-repository'
@@ -52,7 +45,7 @@ export type ImageReason =
   | 'hosts-unknown'
 
 export interface ImageAccess {
-  /** Any pod may pull the image, or with the reason `namespaces` the pods in the facts. Otherwise the registry must authorize the pull. */
+  /** Any pod may pull the image. Otherwise the registry must authorize the pull, or `admit` must find an outage. */
   readonly isOpen: boolean
   readonly reason: ImageReason
 }
@@ -67,32 +60,11 @@ export function isGuarded(settings: AccessSettings, registry: string): boolean {
 const open = (reason: ImageReason): ImageAccess => ({ isOpen: true, reason })
 const closed = (reason: ImageReason): ImageAccess => ({ isOpen: false, reason })
 
-/** Decides whether an image may be pulled. Without facts, the result holds for every image of the repository, and for any pod. */
+/** Decides whether any pod may pull an image. Without facts, the result holds for every image of the repository. */
 export function imageAccess(
   settings: AccessSettings,
-  name: RepositoryName,
-  facts: ImageFacts = {},
-): ImageAccess {
-  const access = forAnyPod(settings, name, facts)
-  if (access.isOpen || access.reason === 'blocked' || !isOutage(facts)) return access
-  const { podRecords = [] } = facts
-  if (settings.outageAudience === 'all' && access.reason !== 'import-not-shared')
-    return open('public-during-outage')
-  const isRun = podRecords.length > 0 && podRecords.every(Boolean)
-  return settings.outageAudience === 'namespaces' && isRun ? open('namespaces') : access
-}
-
-/** A registry that only Starling cannot reach may have refused the pod's secret. */
-function isOutage(facts: ImageFacts): boolean {
-  const { isDown, hosts, hasNeverResponded = true, failsForContainerd } = facts
-  if (facts.isOutageProven) return true
-  return isDown === true && hosts === undefined && (!hasNeverResponded || failsForContainerd === true)
-}
-
-function forAnyPod(
-  settings: AccessSettings,
   { registry, repository }: RepositoryName,
-  facts: ImageFacts,
+  facts: ImageFacts = {},
 ): ImageAccess {
   const { mode, listed, publicRepositories, sharesImports } = settings
   const isDeclared = isUnderPrefix(publicRepositories, registry, repository)

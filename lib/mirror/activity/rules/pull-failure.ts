@@ -6,7 +6,7 @@ import { withoutProxyHint } from '../../../base/core/proxy-hint.ts'
 import { describeLimit, limitFix, type RateLimit, stopsDownload } from '../../../base/core/rate-limit.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type { TagCheck } from '../../../base/core/tag-check.ts'
-import { oldBuildRule } from '../../tags/rules/tag-decision.ts'
+import { oldBuildRule } from '../../admission/reasons.ts'
 
 export type FailureFacts = {
   readonly registry: string

@@ -19,9 +19,7 @@ const except = (settings: GivenAccess, exceptions: Partial<GivenAccess['public']
 
 const served = { verdict: { isPublic: true, isVerified: true } }
 const refused = { verdict: { isPublic: false, isVerified: true } }
-const down = { isDown: true, hasNeverResponded: false } as const
 const offlineImport = { importProof: 'presumed', hasNeverResponded: true } as const
-const ownPods = { ...refused, ...down, hasNeverResponded: false, podRecords: [true, true] }
 
 function table(
   title: string,
@@ -39,7 +37,6 @@ function table(
 }
 
 table('without private', {}, [[refused, 'open', 'unrestricted']])
-table('in a listed repository', list, [[{ ...ownPods, ...served, wasServed: true }, 'closed', 'private']])
 table('in a public repository of a list', except(list, { repositories: ['r.test/team/app'] }), [
   [{}, 'open', 'unrestricted'],
 ])
@@ -56,7 +53,7 @@ table(
 table('with private: credentials', credentials, [
   [{}, 'closed', 'unverified'],
   [served, 'closed', 'private'],
-  [ownPods, 'closed', 'private'],
+  [refused, 'closed', 'private'],
   [{ ...refused, wasServed: true }, 'open', 'public'],
   [{ hosts: 'none' }, 'open', 'air-gapped'],
   [{ wasServed: true, withdrawal: 'refused', hosts: 'none' }, 'closed', 'private'],
@@ -76,29 +73,9 @@ table('with public.imports', except(credentials, { imports: true }), [
   [{ ...offlineImport, ...refused }, 'closed', 'private'],
 ])
 
-for (const [mode, settings] of Object.entries({ list, credentials }))
-  table(`with public.duringOutage in the mode ${mode}`, except(settings, { duringOutage: true }), [
-    [{ ...refused, ...down }, 'open', 'public-during-outage'],
-    [refused, 'closed', 'private'],
-    [{ ...refused, ...down, hosts: 'unknown' }, 'closed', mode === 'list' ? 'private' : 'hosts-unknown'],
-    [{ ...refused, ...down, hasNeverResponded: true }, 'closed', 'private'],
-  ])
-
-table('a withdrawn one with public.duringOutage', except(credentials, { duringOutage: true }), [
-  [{ ...down, wasServed: true, withdrawal: 'refused' }, 'open', 'public-during-outage'],
+table('a withdrawn one', credentials, [
   [{ wasServed: true, withdrawal: 'refused' }, 'closed', 'private'],
-  [{ ...down, importProof: 'confirmed' }, 'closed', 'import-not-shared'],
-  [{ ...down, ...refused, withdrawal: 'blocked' }, 'closed', 'blocked'],
-])
-
-table('with public.duringOutage: namespaces', except(credentials, { duringOutage: 'namespaces' }), [
-  [ownPods, 'open', 'namespaces'],
-  [{ ...ownPods, wasServed: true }, 'open', 'public'],
-  [{ ...ownPods, podRecords: [] }, 'closed', 'private'],
-  [{ ...ownPods, podRecords: [true, false] }, 'closed', 'private'],
-  [{ ...ownPods, isDown: false }, 'closed', 'private'],
-  [{ ...ownPods, hosts: 'unknown' }, 'closed', 'hosts-unknown'],
-  [{ ...refused, isDown: true, podRecords: [true] }, 'closed', 'private'],
+  [{ ...refused, withdrawal: 'blocked' }, 'closed', 'blocked'],
 ])
 
 it('a list covers only complete registry names and path components', () => {

@@ -1,15 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Digest } from '../../../../lib/base/core/digest.ts'
-import {
-  decideTag,
-  mayDependOnCredentials,
-  type TagDecision,
-  type TagFacts,
-} from '../../../../lib/mirror/tags/rules/tag-decision.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import { admit } from '../../../lib/mirror/admission/admit.ts'
+import { assume } from '../../../lib/mirror/admission/questions.ts'
 
 const [held, other] = ['sha256:a', 'sha256:b'] as [Digest, Digest]
-const usual = { held: [held], isImport: false, entry: undefined, publicBy: undefined, isUnrestricted: false }
 const moved = { state: 'served', digest: other } as const
 const down = { state: 'down', problem: '' } as const
 const undecided = { state: 'undecided', problem: '' } as const
@@ -17,15 +12,40 @@ const refused = { state: 'refused', hasCredentials: false } as const
 const needsLogin = { state: 'refused', hasCredentials: true } as const
 const hidden = { state: 'missing', hasCredentials: true } as const
 
-function table(
-  title: string,
-  common: Partial<TagFacts>,
-  rows: readonly [Partial<TagFacts>, TagDecision['basis']][],
-) {
+/** @param asked receives the name of each fact that the decision needs */
+function decide(known: Record<string, never>, asked: string[] = []) {
+  const {
+    entry,
+    isUnrestricted = false,
+    isPull = true,
+    mayRetry = true,
+    hasUntriedCredentials,
+    ...rest
+  } = known
+  const values = {
+    isImport: false,
+    hasPage: false,
+    isWithdrawn: false,
+    lastPull: known,
+    check: { ...refused, hasLogin: true },
+    firstCheck: known.check ?? { ...refused, hasLogin: true },
+    hasTriedAll: !hasUntriedCredentials,
+    ...rest,
+  }
+  const facts = new Proxy(values, {
+    get: (_, name) => () => asked.push(name as string) && values[name as never],
+  })
+  return assume(
+    admit({ isOpen: true, entry, held: known.held ?? [held], isUnrestricted, isPull, mayRetry }),
+    facts as never,
+  )
+}
+
+function table(title: string, common: object, rows: readonly [object, string][]) {
   describe(title, () => {
     for (const [facts, basis] of rows)
       it(`the basis is ${basis} with ${JSON.stringify(facts)}`, () =>
-        assert.equal(decideTag('r.test', { ...usual, ...common, ...facts }).basis, basis))
+        assert.equal(decide({ ...common, ...facts }).basis, basis))
   })
 }
 
@@ -44,6 +64,10 @@ table('at the first entry', { entry: 'first' }, [
   [{ check: { ...down, isSilent: true }, hasDownloadFailed: true }, 'unchecked'],
   [{ check: refused, hasDownloadFailed: true, acceptsOldBuild: true, isUnrestricted: true }, 'registry'],
   [{ check: down }, 'registry'],
+  [{ check: { ...refused, page: other }, hasPage: true }, 'unchecked'],
+  [{ check: { ...refused, page: other }, hasPage: true, isUnrestricted: true }, 'registry'],
+  [{ check: { ...down, isSilent: true }, hasUntriedCredentials: true }, 'unchecked'],
+  [{ check: { ...down, isSilent: true, hasLogin: true }, hasUntriedCredentials: true }, 'registry'],
   [{ check: { ...down, isSilent: true } }, 'unchecked'],
 ])
 
@@ -54,6 +78,12 @@ table('at the second entry', { entry: 'second', isUnrestricted: true }, [
   [{ check: refused }, 'registry'],
   [{ check: refused, publicBy: 'served' }, 'unchecked'],
   [{ check: refused, publicBy: 'served', hasUntriedCredentials: true }, 'registry'],
+  [{ check: refused, publicBy: 'served', hasUntriedCredentials: true, mayRetry: false }, 'unchecked'],
+  [{ check: refused, publicBy: 'served', hasUntriedCredentials: true, isPull: false }, 'unchecked'],
+  [{ check: { ...down, limit: {} }, hasUntriedCredentials: true }, 'registry'],
+  [{ check: undecided, recheck: down, hasUntriedCredentials: true }, 'unchecked'],
+  [{ check: { ...undecided, isLate: true }, recheck: down, hasUntriedCredentials: true }, 'registry'],
+  [{ check: down, isWithdrawn: true }, 'registry'],
 ])
 
 for (const [check, hasTimedOut, expected] of [
@@ -67,7 +97,25 @@ for (const [check, hasTimedOut, expected] of [
   [moved, false, false],
 ] as const)
   it(`a ${hasTimedOut ? 'timeout' : 'failure'} ${expected ? 'may be' : 'is not'} due to credentials after ${JSON.stringify(check)}`, () =>
-    assert.equal(mayDependOnCredentials(check, hasTimedOut), expected))
+    assert.equal(
+      decide({ entry: 'second', check, hasTimedOut, hasUntriedCredentials: true } as never).basis,
+      expected ? 'registry' : 'unchecked',
+    ))
+
+it('a confirmed tag needs neither the pods nor the choice of a build, and a failed one no further request', () => {
+  const factsFor = (known: object) => {
+    const asked: string[] = []
+    decide(known as never, asked)
+    return asked
+  }
+  assert.deepEqual(factsFor({ entry: 'first', check: moved }), ['isImport', 'lastPull', 'check', 'hasPage'])
+  assert.deepEqual(factsFor({ entry: 'second', check: down }), [
+    'isImport',
+    'firstCheck',
+    'hasTimedOut',
+    'isWithdrawn',
+  ])
+})
 
 table('without a second entry', {}, [
   [{ check: down }, 'unchecked'],

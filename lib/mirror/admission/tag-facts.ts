@@ -6,23 +6,20 @@ import type { Platform } from '../../base/core/platform.ts'
 import type { Clock, Metrics } from '../../base/core/ports.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo, within } from '../../base/system/within.ts'
 import type { OpenImages } from '../access/open-images.ts'
-import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
-import type { PullAttempts } from './pull-attempts.ts'
-import { isOfImport } from './rules/builds.ts'
-import { nextSequence } from './rules/next-note.ts'
-import {
-  decideTag,
-  mayDependOnCredentials,
-  type PublicBasis,
-  type TagDecision,
-  type TagFacts,
-} from './rules/tag-decision.ts'
-import type { TagNotes } from './tag-notes.ts'
-import type { RequestedPart, TagPulls } from './tag-pulls.ts'
+import type { ClusterBuild, ClusterBuilds } from '../tags/cluster-builds.ts'
+import type { PullAttempts } from '../tags/pull-attempts.ts'
+import { isOfImport } from '../tags/rules/builds.ts'
+import { nextSequence } from '../tags/rules/next-note.ts'
+import type { TagNotes } from '../tags/tag-notes.ts'
+import type { RequestedPart, TagPulls } from '../tags/tag-pulls.ts'
+import { admit } from './admit.ts'
+import type { LastPull, OpenFacts, PublicBasis, TagDecision } from './facts.ts'
+import { type FactSources, gather } from './questions.ts'
+import { detailOf } from './reasons.ts'
 
-export interface TagResolverOptions {
+export interface TagFactsOptions {
   readonly builds: Pick<ClusterBuilds, 'held' | 'imports' | 'choose'>
   readonly notes: Pick<TagNotes, 'of' | 'served'>
   readonly pulls: TagPulls
@@ -38,7 +35,7 @@ export interface TagResolverOptions {
    * @param selectsBuild the result can select an old build, so a known rate limit must not stand in for it
    */
   readonly isUnavailable: (part: RequestedPart, selectsBuild: boolean) => Promise<boolean>
-  /** See `TagFacts.acceptsOldBuild`. Never rejects. */
+  /** See `LastPull.acceptsOldBuild`. Never rejects. */
   readonly acceptsOldBuild?: (name: TagName) => Promise<boolean>
   /** Whether containerd has received the page that a check has found. */
   readonly hasPage?: (registry: string, check: TagCheck) => boolean
@@ -46,7 +43,7 @@ export interface TagResolverOptions {
   readonly publicBy: (name: TagName, digest: Digest) => PublicBasis | undefined
   /** Whether `private` does not cover the repository, so that no grant records an anonymous response. */
   readonly isUnrestricted: (name: TagName) => boolean
-  /** See `TagFacts.isWithdrawn`. */
+  /** See `OpenFacts.isWithdrawn`. */
   readonly isWithdrawn?: (name: TagName, digest: Digest, check: TagCheck) => boolean
   /** Whether another mirror may respond to containerd in place of the registry. */
   readonly hasOtherMirror: (registry: string) => boolean
@@ -63,12 +60,14 @@ export interface TagRequest {
 }
 
 /** `build` is set if the cluster resolves the tag. */
-export type ResolvedTag<Build = ClusterBuild> = TagDecision & {
-  readonly build?: Build
-  readonly check?: TagCheck | undefined
-}
+export type ResolvedTag = TagDecision & { readonly build?: ClusterBuild; readonly detail: string }
 
-export type RecordedTag = ResolvedTag<Pick<ClusterBuild, 'digest'>>
+/** A decision on an open tag, or the build that a private one gets in an outage. */
+export interface RecordedTag extends Pick<ResolvedTag, 'basis' | 'detail' | 'check' | 'isReplaced'> {
+  /** The registry's build. */
+  readonly digest?: Digest
+  readonly build?: Pick<ClusterBuild, 'digest'>
+}
 
 /** The resolution of one request. Its steps share one check of the registry, and record nothing. */
 export interface TagResolution {
@@ -82,11 +81,11 @@ export interface TagResolution {
   afterFailure(): Promise<ResolvedTag | undefined>
 }
 
-/** Gathers the facts for `decideTag`, each only when the decision needs it, and records the result. */
-export class TagResolver {
-  readonly #options: TagResolverOptions
+/** Gathers the facts for `admit` about a tag that any pod may pull, and records the result. */
+export class TagFacts {
+  readonly #options: TagFactsOptions
 
-  constructor(options: TagResolverOptions) {
+  constructor(options: TagFactsOptions) {
     this.#options = options
   }
 
@@ -115,7 +114,7 @@ export class TagResolver {
     const { notes, pulls, hasOtherMirror, isUnrestricted, clock, metrics } = this.#options
     if (decision !== undefined) metrics.count('starling_tag_decisions_total', { basis: decision.basis })
     if (decision !== undefined) this.#options.onDecision?.(name, decision)
-    const digest = decision !== undefined && 'digest' in decision ? decision.digest : undefined
+    const digest = decision?.digest
     if (digest !== undefined) notes.served(name, digest, isUnrestricted(name))
     const upstream = digest === undefined && hasOtherMirror(name.registry) ? 'unknown' : 'registry'
     const known = notes.of(name)
@@ -140,7 +139,8 @@ export class TagResolver {
     only: readonly Digest[],
     startCheck: () => Promise<TagCheck>,
   ): Promise<ResolvedTag> {
-    const { builds } = this.#options
+    const { builds, pulls, attempts, recheck, hasPage, isWithdrawn, isUnrestricted } = this.#options
+    const pulled = { registry: name.registry, repository: name.repository, reference: name.tag }
     // To choose among the cluster's builds, the node must read their manifests and configurations from peers. That is unnecessary if
     // the registry confirms the tag, so the choice starts only when it is needed.
     let choosing: Promise<ClusterBuild> | undefined
@@ -148,60 +148,44 @@ export class TagResolver {
       choosing ??= builds.choose(name, { platform, only })
       return choosing
     }
-    const early = entry === 'second' || builds.imports(name).length > 0 ? await choose() : undefined
-    const held = only.length === 0 ? only : builds.held(name)
-    let facts: TagFacts = {
-      held,
-      entry,
-      isUnrestricted: this.#options.isUnrestricted(name),
-      isImport: early?.isImport === true,
-      publicBy: this.#publicBy(name, early?.digest),
-    }
-    if (decideTag(name.registry, facts).basis === 'registry') {
-      const lastPull = this.#lastPull(name, entry, startCheck())
+    const check = () => {
       // If the check stalls, the registry may be down, and the pull will need the cluster's build. The choice then starts in parallel,
       // so that the pull does not wait for it after the check.
       within(stallMs, startCheck()).catch(choose)
-      const check = await startCheck()
-      const hasPage = this.#options.hasPage?.(name.registry, check) === true
-      const needsBasis =
-        hasPage || (await lastPull).hasDownloadFailed || (entry !== 'first' && check.state !== 'served')
-      const publicBy = needsBasis ? this.#publicBy(name, (await choose()).digest) : undefined
-      facts = { ...facts, check, publicBy, hasPage, ...(await lastPull) }
+      return startCheck()
     }
-    if (entry !== undefined && !isPassive && decideTag(name.registry, facts).basis === 'unchecked') {
-      const check = facts.check ?? this.#options.pulls.last(name)?.check ?? (await startCheck())
-      facts = {
-        ...facts,
-        check,
-        hasUntriedCredentials: await this.#hasUntriedCredentials(name, entry, check),
-      }
+    const sources: FactSources<OpenFacts> = {
+      isImport: async () =>
+        (entry === 'second' || builds.imports(name).length > 0) && (await choose()).isImport === true,
+      publicBy: async () => this.#publicBy(name, (await choose()).digest),
+      lastPull: () => this.#lastPull(name, entry, check()),
+      check,
+      firstCheck: () => pulls.last(name)?.check ?? startCheck(),
+      recheck: () => recheck && upTo(tagCheckMs, recheck(name)),
+      hasPage: (result) => hasPage?.(name.registry, result) === true,
+      hasTimedOut: () => attempts?.hasTimedOut(pulled) === true,
+      hasTriedAll: (endsAtPage) => attempts?.hasTriedAll(pulled, endsAtPage) ?? true,
+      isWithdrawn: async (result) => {
+        const { digest } = await choose()
+        const isPulled = digest !== undefined && this.#publicBy(name, digest) !== 'import'
+        return isPulled && isWithdrawn?.(name, digest, result) === true
+      },
     }
-    if (decideTag(name.registry, facts).basis === 'unchecked') {
-      const [{ digest }, check] = [await choose(), facts.check ?? (await startCheck())]
-      const isPulled = digest !== undefined && this.#publicBy(name, digest) !== 'import'
-      facts = { ...facts, isWithdrawn: isPulled && this.#options.isWithdrawn?.(name, digest, check) === true }
-    }
-    const decision = { check: facts.check, ...decideTag(name.registry, facts) }
+    const held = only.length === 0 ? only : builds.held(name)
+    const [isPull, mayRetry] = [!isPassive, attempts !== undefined]
+    const pull = {
+      isOpen: true,
+      entry,
+      held,
+      isUnrestricted: isUnrestricted(name),
+      isPull,
+      mayRetry,
+    } as const
+    const decision = await gather(admit(pull), sources)
+    const resolved = { detail: detailOf(name.registry, decision), ...decision }
     return decision.basis === 'registry' || 'digest' in decision
-      ? decision
-      : { build: await choose(), ...decision }
-  }
-
-  /** Call it only if the cluster would otherwise resolve the tag. */
-  async #hasUntriedCredentials(name: TagName, entry: MirrorEntry, check: TagCheck): Promise<boolean> {
-    const { attempts, recheck } = this.#options
-    if (attempts === undefined || (entry === 'first' && !check.hasLogin)) return false
-    const pulled = { registry: name.registry, repository: name.repository, reference: name.tag }
-    // If Starling rejects the registry's certificate, it may have expired, which is an outage. But containerd may also trust a CA that
-    // Starling lacks. The second check tells these cases apart, because it lets containerd probe the host.
-    const isUnverified = check.state === 'undecided' && !check.isLate && recheck !== undefined
-    const known = isUnverified ? await within(tagCheckMs, recheck(name)).catch(() => check) : check
-    // Even without a login, a rate limit may end before the kubelet's retry.
-    return (
-      (known.limit !== undefined || mayDependOnCredentials(known, attempts.hasTimedOut(pulled))) &&
-      !(await attempts.hasTriedAll(pulled, 'page' in known))
-    )
+      ? resolved
+      : { build: await choose(), ...resolved }
   }
 
   async #check(name: TagName, entry: MirrorEntry | undefined, isPassive = false): Promise<TagCheck> {
@@ -214,7 +198,11 @@ export class TagResolver {
   }
 
   /** Each failed download counts for one retry, because the next pod may have credentials with a quota of their own. */
-  async #lastPull(name: TagName, entry: MirrorEntry | undefined, checking: Promise<TagCheck>) {
+  async #lastPull(
+    name: TagName,
+    entry: MirrorEntry | undefined,
+    checking: Promise<TagCheck>,
+  ): Promise<LastPull> {
     const { pulls, isUnavailable, acceptsOldBuild, clock } = this.#options
     const pull = pulls.last(name)
     if (pull === undefined || pull.source === 'cluster') return {}

@@ -8,8 +8,8 @@ import { within } from '../../base/system/within.ts'
 import type { OpenImages } from '../access/open-images.ts'
 import { imageAccess } from '../access/rules/image-access.ts'
 import { byDigest } from '../access/verdict.ts'
-import type { PublicBasis } from './rules/tag-decision.ts'
-import type { RequestedPart } from './tag-pulls.ts'
+import type { RequestedPart } from '../tags/tag-pulls.ts'
+import type { PublicBasis } from './facts.ts'
 
 export interface BuildSources {
   readonly catalog: CatalogService
@@ -18,7 +18,7 @@ export interface BuildSources {
   readonly rules: () => AccessSettings
 }
 
-/** The facts about a tag's builds that come from the access rules and the registry. `TagResolverOptions` defines them. */
+/** The facts about a tag's builds that come from the access rules and the registry. `TagFactsOptions` defines them. */
 export function buildFacts({ catalog, client, images, rules }: BuildSources) {
   const isUnrestricted = (name: TagName) => imageAccess(rules(), name).reason === 'unrestricted'
 

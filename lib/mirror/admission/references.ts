@@ -12,21 +12,21 @@ import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { formatReference, type OfferFilter, type Reference } from '../../base/core/reference.ts'
 import type { TagRules } from '../../base/core/settings.ts'
 import { within } from '../../base/system/within.ts'
-import type { NamespaceAccess } from '../access/namespace-access.ts'
-import { obstacleOf } from '../access/outage-decision.ts'
 import type { RequestAccess } from '../access/request-access.ts'
 import type { RepositoryName } from '../access/rules/image-access.ts'
-import type { ClusterBuild, ClusterBuilds } from './cluster-builds.ts'
-import { ExcludedPulls } from './excluded-pulls.ts'
-import type { FailureObserver } from './failure-observer.ts'
-import { originalNamesIn } from './original-names.ts'
-import type { PrivateManifests } from './private-manifests.ts'
-import type { PullAttempts } from './pull-attempts.ts'
-import type { RegistryPages } from './registry-pages.ts'
-import type { ServedPulls } from './served-pulls.ts'
-import type { TagPulls } from './tag-pulls.ts'
-import type { TagResolution, TagResolver } from './tag-resolver.ts'
-import type { TagSource } from './tag-source.ts'
+import type { ClusterBuild, ClusterBuilds } from '../tags/cluster-builds.ts'
+import { ExcludedPulls } from '../tags/excluded-pulls.ts'
+import type { FailureObserver } from '../tags/failure-observer.ts'
+import { originalNamesIn } from '../tags/original-names.ts'
+import type { PrivateManifests } from '../tags/private-manifests.ts'
+import type { PullAttempts } from '../tags/pull-attempts.ts'
+import type { RegistryPages } from '../tags/registry-pages.ts'
+import type { ServedPulls } from '../tags/served-pulls.ts'
+import type { TagPulls } from '../tags/tag-pulls.ts'
+import type { TagSource } from '../tags/tag-source.ts'
+import type { OutageFacts } from './outage-facts.ts'
+import { obstacleOf } from './reasons.ts'
+import type { TagFacts, TagResolution } from './tag-facts.ts'
 
 /** If the decision on access takes longer, it is waiting for the registry, and the check of the tag runs concurrently. */
 const accessHeadStartMs = 250
@@ -44,13 +44,13 @@ type CurrentRequest = TagResolution & { readonly name: TagName }
 export interface TagServices {
   readonly builds: ClusterBuilds
   /** Decides who resolves a tag under `resolveTags: current`. */
-  readonly resolver: TagResolver
+  readonly resolver: TagFacts
   readonly pulls: TagPulls
   readonly attempts: Pick<PullAttempts, 'observe' | 'downloads'>
   readonly failures: FailureObserver
   readonly privateManifests?: Pick<PrivateManifests, 'resolved' | 'isLeftToRegistry'>
   readonly pages?: Pick<RegistryPages, 'requested'>
-  readonly namespaces?: Pick<NamespaceAccess, 'authorize'>
+  readonly namespaces?: Pick<OutageFacts, 'authorize'>
   /** Observes each request for a tag or a digest at the second entry. */
   readonly pullFailed?: (name: TagName) => void
   /** Observes each name that the first entry leaves to the registry, and each download that begins there. */
@@ -63,7 +63,7 @@ export interface ReferencesOptions {
   readonly tagRules: (registry: string) => TagRules
   readonly access: RequestAccess
   readonly tags: Pick<TagServices, 'builds' | 'namespaces' | 'pullFailed' | 'served'> & {
-    readonly resolver: Pick<TagResolver, 'begin' | 'record'>
+    readonly resolver: Pick<TagFacts, 'begin' | 'record'>
   }
   readonly tagSource: Pick<TagSource, 'whyRegistry'>
   /** Tags that `starling spread` is resolving at the registry right now. */

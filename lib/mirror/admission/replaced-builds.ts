@@ -7,8 +7,8 @@ import { type Problem, problem } from '../../base/core/problems.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { within } from '../../base/system/within.ts'
 import { isSameName, listingMs, type PulledName, pullingPods } from '../access/rules/pulling-pods.ts'
-import { nameOf } from './tag-pulls.ts'
-import type { RecordedTag } from './tag-resolver.ts'
+import { nameOf } from '../tags/tag-pulls.ts'
+import type { RecordedTag } from './tag-facts.ts'
 
 const maxTags = 256
 

@@ -1,0 +1,46 @@
+// Turns one listing of the node's pods into the facts of `admit`.
+
+import { type PodFacts, type PodSandbox, userIdOf } from '../../base/core/pods.ts'
+import {
+  haveAllFailed,
+  mayHidePull,
+  type PulledName,
+  pullingPods,
+  refreshingPods,
+} from '../access/rules/pulling-pods.ts'
+import type { Clients } from './facts.ts'
+
+/** See `pullingPods` and `Clients.isRefresh`. */
+export type Pullers = ReturnType<typeof pullingPods> & { readonly isRefresh?: true }
+
+export const podName = ({ namespace, name }: PodFacts): string => `${namespace}/${name}`
+
+/** @param listSandboxes is called only if a running pod may be repeating the pull */
+export async function pullersAmong(
+  pods: readonly PodFacts[],
+  name: PulledName,
+  listSandboxes: () => Promise<readonly PodSandbox[]>,
+): Promise<Pullers> {
+  const { naming, waiting } = pullingPods(pods, name)
+  const refreshing = waiting.length === 0 ? refreshingPods(naming, name) : []
+  return refreshing.length === 0 || mayHidePull(await listSandboxes(), pods, naming)
+    ? { naming, waiting }
+    : { naming, waiting: refreshing, isRefresh: true }
+}
+
+export function clientsOf({ waiting, isRefresh }: Pullers, name: PulledName): Clients {
+  return {
+    waiting: waiting.map(podName),
+    namespaces: [...new Set(waiting.map(({ namespace }) => namespace))],
+    isRefresh: isRefresh === true,
+    haveAllFailed: haveAllFailed(waiting, name),
+  }
+}
+
+/** Groups the pods that name the image by their namespace and their secrets. */
+export function usersAmong({ naming, waiting }: Pullers) {
+  return [...Map.groupBy(naming, userIdOf)].map(([userId, pods]) => {
+    const waiter = pods.find((pod) => waiting.includes(pod))
+    return { userId, pod: podName(pods[0]!), waiter: waiter && podName(waiter) }
+  })
+}

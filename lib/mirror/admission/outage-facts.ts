@@ -1,0 +1,231 @@
+import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { describeError } from '../../base/core/errors.ts'
+import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
+import type { ListPods, PodSandbox } from '../../base/core/pods.ts'
+import type { Logger } from '../../base/core/ports.ts'
+import { within } from '../../base/system/within.ts'
+import type { LimitedPulls } from '../access/limited-pulls.ts'
+import type { OpenImages } from '../access/open-images.ts'
+import type { ImageAccess } from '../access/rules/image-access.ts'
+import { podsWithoutServerError } from '../access/rules/pull-errors.ts'
+import { listingMs, type PulledName } from '../access/rules/pulling-pods.ts'
+import type { SilentRegistries } from '../access/silent-registries.ts'
+import { byDigest, type HeldImage } from '../access/verdict.ts'
+import { admit } from './admit.ts'
+import { clientsOf, type Pullers, podName, pullersAmong, usersAmong } from './clients.ts'
+import type { BuildStanding, ClosedFacts, ClosedPull, OutageDecision, RepositoryBuild } from './facts.ts'
+import { assume, type FactSources, gather } from './questions.ts'
+
+export interface UseRecords {
+  /** Whether this user, or by default any, has run a build. */
+  hasRun(build: BlobName, userId?: string): boolean
+  /** The builds that live nodes hold in a repository. */
+  buildsIn(name: PulledName): readonly Digest[]
+  /** Whether this node has the build under the tag. */
+  isOwn(name: PulledName, digest: Digest): boolean
+  /** When a tag was last known to name a build. Undefined if it never was. */
+  taggedMs(name: PulledName, digest: Digest): number | undefined
+}
+
+export interface OutageFactsOptions {
+  readonly images: Pick<OpenImages, 'accessOf' | 'withdrawalOf' | 'hostsOf'>
+  readonly records: UseRecords
+  readonly audience: () => ClosedPull['audience']
+  /** The builds that the cluster holds under a name. */
+  readonly held: (name: PulledName) => readonly Digest[]
+  /** The one that the cluster would serve if the image were public. Never rejects. */
+  readonly choose: (name: PulledName) => Promise<Digest | undefined>
+  /** The newest of these builds that a pull on this node can complete. Never rejects. */
+  readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
+  readonly silence: Pick<SilentRegistries, 'find' | 'isDown'>
+  readonly limits: Pick<LimitedPulls, 'areLimited'>
+  readonly isDeclared: (registry: string) => boolean
+  readonly hasNoEndpoint: (registry: string) => boolean
+  readonly hasNeverResponded: (registry: string) => boolean
+  /** Never rejects. */
+  readonly failsForContainerd: (name: PulledName) => Promise<boolean | undefined>
+  readonly hasTriedAll: (name: PulledName) => Promise<boolean>
+  /** See `decidingUrls`. */
+  readonly manifestUrls: (image: HeldImage, isReported: (url: URL) => boolean) => Promise<readonly URL[]>
+  /** Undefined outside a pod. */
+  readonly listPods: ListPods | undefined
+  /** Rejects if containerd does not respond. */
+  readonly listSandboxes: () => Promise<readonly PodSandbox[]>
+  readonly log: Logger
+}
+
+/** Gathers the facts for `admit` about an image that its registry must authorize. */
+export class OutageFacts {
+  readonly #options: OutageFactsOptions
+
+  constructor(options: OutageFactsOptions) {
+    this.#options = options
+  }
+
+  /** Like `decide`, for a pull. */
+  async authorize(name: PulledName, entry: MirrorEntry | undefined): Promise<OutageDecision> {
+    const { log } = this.#options
+    const decision = await this.decide(name, entry, { isPull: true })
+    if (decision.state === 'served') {
+      const audience = decision.namespaces.length > 0 ? 'to its namespaces' : 'without authorization'
+      const cause = decision.proof === 'refused' ? 'it was public' : 'its registry is down'
+      log.warn({ ...decision, ...name }, `a private image is served ${audience}: ${cause}`)
+    } else if ('pod' in decision)
+      log.info({ ...decision, ...name }, 'a pod blocks a private image in an outage')
+    return decision
+  }
+
+  /**
+   * Never rejects.
+   * @param entry `second` means that containerd has just failed at the registry
+   */
+  decide(name: PulledName, entry: MirrorEntry | undefined, { isPull = false } = {}): Promise<OutageDecision> {
+    const isDeclared = this.#options.isDeclared(name.registry)
+    const pull = this.#pullOf(name, entry, isDeclared, isPull && !isDigest(name.reference))
+    return gather(admit(pull), this.#sources(name, isPull))
+  }
+
+  /**
+   * Predicts a pull in an outage that no operator has declared, by a pod like one that has run the image. The result is open for the
+   * reason `namespaces` if only such a pod gets the image. Never waits.
+   */
+  inOutage(image: HeldImage, hasSecondEntry: boolean): ImageAccess {
+    const { records, audience, hasNoEndpoint, hasNeverResponded } = this.#options
+    const { registry, digest } = image
+    const standing = this.#standingOf(image)
+    const { access } = standing
+    // Without containerd's CA or proxy, Starling cannot confirm every kind of outage.
+    if (access.isOpen || (access.reason === 'unverified' && !hasNeverResponded(registry))) return access
+    const build = { digest, taggedMs: 0, isPrivate: true, isWithdrawn: standing.withdrawal !== undefined }
+    const facts: ClosedFacts = {
+      anyBuild: () => (audience() === 'all' || records.hasRun(image) ? digest : undefined),
+      clusterBuild: () => digest,
+      ownBuilds: () => [],
+      standing: () => standing,
+      clients: () => ({ waiting: ['any'], namespaces: [], isRefresh: false, haveAllFailed: false }),
+      users: () => [{ pod: 'any', waiter: 'any', ran: [build], wanted: [build], newest: build }],
+      silence: () => undefined,
+      podsWithoutServerError: () => undefined,
+      isDown: () => true,
+      hasNeverResponded: () => hasNeverResponded(registry),
+      failsForContainerd: () => true,
+      hasTriedAll: () => true,
+      areLimited: () => false,
+    }
+    const entry = hasSecondEntry && !hasNoEndpoint(registry) ? 'second' : undefined
+    if (assume(admit(this.#pullOf(image, entry, false, false)), facts).state !== 'served') return access
+    return { isOpen: true, reason: audience() === 'all' ? 'public-during-outage' : 'namespaces' }
+  }
+
+  #pullOf(
+    { registry }: PulledName,
+    entry: MirrorEntry | undefined,
+    isDeclared: boolean,
+    awaitsCredentials: boolean,
+  ): ClosedPull {
+    const { audience, listPods, hasNoEndpoint } = this.#options
+    const listsPods = listPods !== undefined
+    return {
+      isOpen: false,
+      entry,
+      audience: audience(),
+      listsPods,
+      hasNoEndpoint: hasNoEndpoint(registry),
+      isDeclared,
+      awaitsCredentials,
+    }
+  }
+
+  #sources(name: PulledName, isPull: boolean): FactSources<ClosedFacts> {
+    const options = this.#options
+    const { records, silence } = options
+    const imageOf = (digest: Digest) => ({ digest, ...name })
+    const isNamed = (digest: Digest) =>
+      digest === name.reference || records.taggedMs(name, digest) !== undefined
+    let listing: Promise<Pullers> | undefined
+    const pullers = () => {
+      listing ??= this.#listPullers(name)
+      return listing
+    }
+    return {
+      anyBuild: () =>
+        options.audience() === 'all'
+          ? options.held(name)[0]
+          : records.buildsIn(name).find((digest) => isNamed(digest) && records.hasRun(imageOf(digest))),
+      clusterBuild: () => options.choose(name),
+      ownBuilds: () =>
+        records
+          .buildsIn(name)
+          .flatMap((digest) => (records.isOwn(name, digest) ? this.#buildOf(name, digest) : [])),
+      standing: (digest) => this.#standingOf(imageOf(digest)),
+      clients: async () => clientsOf(await pullers(), name),
+      users: async () => {
+        const [users, builds] = [usersAmong(await pullers()), records.buildsIn(name)]
+        return Promise.all(
+          users.map(async ({ userId, pod, waiter }) => {
+            const ran = builds.flatMap((digest) =>
+              records.hasRun(imageOf(digest), userId) ? this.#buildOf(name, digest) : [],
+            )
+            const wanted = waiter === undefined ? [] : ran.filter(({ digest }) => isNamed(digest))
+            return { pod, waiter, ran, wanted, newest: await this.#newestOf(name, wanted) }
+          }),
+        )
+      },
+      silence: (digest) => silence.find(imageOf(digest)),
+      async podsWithoutServerError(digest) {
+        const { waiting } = await pullers()
+        const isReported = (url: URL) => podsWithoutServerError(waiting, name, [url]) !== undefined
+        return podsWithoutServerError(
+          waiting,
+          name,
+          await options.manifestUrls(imageOf(digest), isReported),
+        )?.map(podName)
+      },
+      isDown: (digest) => silence.isDown(imageOf(digest), isPull),
+      hasNeverResponded: () => options.hasNeverResponded(name.registry),
+      failsForContainerd: () => options.failsForContainerd(name),
+      hasTriedAll: () => options.hasTriedAll(name),
+      areLimited: async () => options.limits.areLimited((await pullers()).waiting, name),
+    }
+  }
+
+  async #newestOf(
+    name: PulledName,
+    builds: readonly RepositoryBuild[],
+  ): Promise<RepositoryBuild | undefined> {
+    const [first] = builds
+    if (first === undefined || first.digest === name.reference) return first
+    const newest = await this.#options.newestOf(
+      name,
+      builds.map(({ digest }) => digest),
+    )
+    return builds.find(({ digest }) => digest === newest)
+  }
+
+  #buildOf(name: PulledName, digest: Digest): RepositoryBuild {
+    const { access, withdrawal } = this.#standingOf(byDigest(name, digest))
+    const taggedMs = this.#options.records.taggedMs(name, digest) ?? 0
+    return { digest, taggedMs, isPrivate: !access.isOpen, isWithdrawn: withdrawal !== undefined }
+  }
+
+  #standingOf(image: HeldImage): BuildStanding {
+    const { images } = this.#options
+    return {
+      access: images.accessOf(image),
+      withdrawal: images.withdrawalOf(image),
+      hosts: images.hostsOf(image.registry),
+    }
+  }
+
+  async #listPullers(name: PulledName): Promise<Pullers> {
+    const { listPods, listSandboxes, log } = this.#options
+    const list = async () => pullersAmong((await listPods?.()) ?? [], name, listSandboxes)
+    return within(listingMs, list()).catch((error: unknown) => {
+      log.warn(
+        { error: describeError(error) },
+        "cannot list this node's pods, so a private image may not be served",
+      )
+      return { naming: [], waiting: [] }
+    })
+  }
+}

@@ -1,0 +1,76 @@
+// The proofs and the standing of a private build. The specs in mirror/access have the records of namespaces, with real lists of pods.
+
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { admit } from '../../../lib/mirror/admission/admit.ts'
+import { assume } from '../../../lib/mirror/admission/questions.ts'
+import { fakeDigest } from '../../support/fake-cluster.ts'
+
+const build = { digest: fakeDigest('app'), taggedMs: 1, isPrivate: true, isWithdrawn: false }
+const standing = (reason: string, more = {}) => ({
+  standing: { access: { isOpen: reason === 'public', reason }, ...more },
+})
+
+/** By default, a pod that has run the build waits at the second entry, and the registry is down. Returns the proof or the state. */
+function decide(known: object) {
+  const values = {
+    isOpen: false,
+    entry: 'second',
+    listsPods: true,
+    awaitsCredentials: true,
+    anyBuild: build.digest,
+    clusterBuild: build.digest,
+    ownBuilds: [],
+    clients: { waiting: ['shop/api'], namespaces: ['shop'] },
+    users: [{ pod: 'shop/api', waiter: 'shop/api', ran: [build], wanted: [build], newest: build }],
+    isDown: true,
+    hasTriedAll: true,
+    ...standing('private'),
+    ...known,
+  }
+  const facts = new Proxy(values, { get: (_, name) => () => values[name as never] })
+  const decision = assume(admit(values as never as Parameters<typeof admit>[0]), facts as never)
+  return decision.state === 'served' ? decision.proof : decision.state
+}
+
+const up = { isDown: false }
+const neverResponded = { hasNeverResponded: true, failsForContainerd: true }
+const wasPublic = { ...up, ...standing('private', { withdrawal: 'refused' }) }
+
+for (const audience of ['namespaces', 'all'])
+  describe(`with the audience ${audience}`, () => {
+    const isForAll = audience === 'all'
+    for (const [known, expected] of [
+      [{}, 'confirmed'],
+      [up, 'unproven'],
+      [{ anyBuild: undefined }, 'no-pod'],
+      [{ entry: undefined }, 'no-pod'],
+      [{ entry: undefined, hasNoEndpoint: true, ...up }, 'no-endpoint'],
+      [{ entry: 'first' }, 'unproven'],
+      [{ entry: 'first', silence: 'silent' }, 'confirmed'],
+      [{ entry: 'first', silence: 'page' }, 'page'],
+      [{ ...up, silence: 'page' }, 'unproven'],
+      [{ ...up, isDeclared: true }, 'declared'],
+      [{ ...up, isDeclared: true, entry: 'first' }, 'unproven'],
+      [{ ...up, podsWithoutServerError: [] }, 'reported'],
+      [{ ...up, podsWithoutServerError: ['bank/api'] }, 'not-failing'],
+      [{ ...up, areLimited: true }, 'limited'],
+      [{ ...up, areLimited: true, hasTriedAll: false }, 'untried'],
+      [{ ...up, areLimited: true, hasTriedAll: false, awaitsCredentials: false }, 'limited'],
+      [wasPublic, isForAll ? 'unproven' : 'refused'],
+      [standing('blocked'), 'unproven'],
+      [standing('import-not-shared'), isForAll ? 'unproven' : 'confirmed'],
+      [standing('hosts-unknown', { hosts: 'unknown' }), 'unproven'],
+      [standing('public', { hosts: 'unknown' }), 'confirmed'],
+      [{ hasNeverResponded: true }, 'unproven'],
+      [neverResponded, 'confirmed'],
+      [{ ...neverResponded, listsPods: false }, isForAll ? 'unproven' : 'no-pod'],
+      [{ listsPods: false }, isForAll ? 'confirmed' : 'no-pod'],
+      [{ ...up, areLimited: true, clients: { waiting: [] }, users: [] }, 'no-pod'],
+    ] as const)
+      it(`the result is ${expected} with ${JSON.stringify(known)}`, () =>
+        assert.equal(decide({ audience, ...known }), expected))
+  })
+
+it('no pod gets a private build without public.duringOutage', () =>
+  assert.equal(decide({ audience: 'none' }), 'no-pod'))
