@@ -23,6 +23,7 @@ import { originalNamesIn } from '../mirror/tags/original-names.ts'
 import { OutageHints } from '../mirror/tags/outage-hints.ts'
 import { PrivateManifests } from '../mirror/tags/private-manifests.ts'
 import { PullAttempts } from '../mirror/tags/pull-attempts.ts'
+import { PullRecords, pulledNameOf } from '../mirror/tags/pull-records.ts'
 import { RegistryPages } from '../mirror/tags/registry-pages.ts'
 import { ServedPulls } from '../mirror/tags/served-pulls.ts'
 import { TagNotes } from '../mirror/tags/tag-notes.ts'
@@ -53,7 +54,8 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   const filter = offerFilter(config)
   const isCurrent = (registry: string) => tagRules(registry).resolve === 'current'
   const facts = buildFacts({ catalog, client, images, rules })
-  const pulls = new TagPulls(clock)
+  const records = new PullRecords()
+  const pulls = new TagPulls(records, clock)
   const notes = new TagNotes({
     catalog,
     pulls,
@@ -82,6 +84,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     complete({ store: config.store, hasPods: options.listPods !== undefined, root: undefined }),
   )
   const attempts = new PullAttempts({
+    records,
     originalOf,
     isLimited,
     isStillLimited,
@@ -101,11 +104,9 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   })
   const mayHaveKubelet = config.store.type !== 'containerd' || config.store.namespaces.includes('k8s.io')
 
-  const pulledName = ({ registry, repository, tag }: TagName) => ({ registry, repository, reference: tag })
-
   async function requestTag(name: TagName, how: TagCheckOptions) {
     const result = await upstream.checkTag(name, how)
-    await checks.tagChecked(pulledName(name), result)
+    await checks.tagChecked(pulledNameOf(name), result)
     if (result.state === 'refused') images.refusedBy(name.registry)
     return result
   }
@@ -113,7 +114,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
   async function check(name: TagName, how: TagCheckOptions = {}) {
     const isForPull = how.pull !== undefined || how.followsPull === true
     const request = () => requestTag(name, how)
-    return isForPull ? attempts.check(pulledName(name), request) : request()
+    return isForPull ? attempts.check(pulledNameOf(name), request) : request()
   }
 
   const pages = new RegistryPages((registry, page) => catalog.hasLocal(registry, page), clock)
@@ -139,7 +140,9 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     metrics,
   })
   const newNodes = {
-    resolver: new TagFacts(merge(stateless, { pulls: new TagPulls(clock), check: requestTag })),
+    resolver: new TagFacts(
+      merge(stateless, { pulls: new TagPulls(new PullRecords(), clock), check: requestTag }),
+    ),
     isDeclared: (registry: string): boolean => outages.declarations.has(registry),
     hostsOf: (registry: string) => client.allHostsOf(registry),
     limitOf: (registry: string) => upstream.limitOf(registry),
@@ -198,7 +201,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       checkPart: (part) => void client.downloadFailed(part),
     }),
   )
-  const served = new ServedPulls({ catalog, images, health: upstream.health })
+  const served = new ServedPulls({ records, catalog, images, health: upstream.health })
   return complete(outages, {
     builds,
     resolver,

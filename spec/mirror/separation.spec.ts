@@ -11,6 +11,7 @@ import { keyText } from '../../lib/mirror/flights/planner/flight-key.ts'
 import { peerKeyOf } from '../../lib/mirror/registry/peers/peer-identity.ts'
 import { BlobRefusals } from '../../lib/mirror/routing/ranking/refusals.ts'
 import { ExcludedPulls } from '../../lib/mirror/tags/excluded-pulls.ts'
+import { PullRecords } from '../../lib/mirror/tags/pull-records.ts'
 import { TagPulls } from '../../lib/mirror/tags/tag-pulls.ts'
 import { fakeDigest, fakeMember } from '../support/fake-cluster.ts'
 import { assertSeparate } from '../support/similar-names.ts'
@@ -50,7 +51,7 @@ it("an excluded tag's pull applies to no other registry or repository", () => {
 
 it("the record of a tag's pull applies to no other registry, repository or tag", async () => {
   const tagOf = (name: HeldImage) => ({ ...name, tag: name.reference })
-  const pulls = new TagPulls(clock)
+  const pulls = new TagPulls(new PullRecords(), clock)
   pulls.begin({
     name: tagOf(image),
     source: 'registry',

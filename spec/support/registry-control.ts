@@ -9,6 +9,7 @@ import { ClusterBuilds, type ClusterBuildsOptions } from '../../lib/mirror/tags/
 import { MachineTags } from '../../lib/mirror/tags/machine-tags.ts'
 import { originalNamesIn } from '../../lib/mirror/tags/original-names.ts'
 import { PullAttempts } from '../../lib/mirror/tags/pull-attempts.ts'
+import { PullRecords } from '../../lib/mirror/tags/pull-records.ts'
 import { TagPulls } from '../../lib/mirror/tags/tag-pulls.ts'
 import { TagSource } from '../../lib/mirror/tags/tag-source.ts'
 import { resolvedAccess } from './access-settings.ts'
@@ -43,7 +44,7 @@ const ignore = () => {}
 export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'images'>, clock = systemClock) {
   const common = {
     clock,
-    pulls: new TagPulls(clock),
+    pulls: new TagPulls(new PullRecords(), clock),
     notes: { of: () => [], isOwn: () => false, served: ignore },
     images: {
       accessOf: () => ({ isOpen: true, reason: 'unrestricted' }) as const,
@@ -67,6 +68,7 @@ export function uncheckedTags(parts: Omit<ClusterBuildsOptions, 'notes' | 'image
     newNodes: { resolver, isDeclared: () => false, hostsOf: async () => undefined, limitOf: () => undefined },
     pulls: common.pulls,
     attempts: new PullAttempts({
+      records: new PullRecords(),
       originalOf: (_, asked) => asked,
       isLimited: () => false,
       isStillLimited: async () => false,

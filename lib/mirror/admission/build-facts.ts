@@ -8,7 +8,7 @@ import { within } from '../../base/system/within.ts'
 import type { OpenImages } from '../access/open-images.ts'
 import { imageAccess } from '../access/rules/image-access.ts'
 import { byDigest } from '../access/verdict.ts'
-import type { RequestedPart } from '../tags/tag-pulls.ts'
+import type { RequestedPart } from '../tags/pull-records.ts'
 import type { PublicBasis } from './facts.ts'
 
 export interface BuildSources {

@@ -10,10 +10,11 @@ import { upTo, within } from '../../base/system/within.ts'
 import type { OpenImages } from '../access/open-images.ts'
 import type { ClusterBuild, ClusterBuilds } from '../tags/cluster-builds.ts'
 import type { PullAttempts } from '../tags/pull-attempts.ts'
+import { pulledNameOf, type RequestedPart } from '../tags/pull-records.ts'
 import { isOfImport } from '../tags/rules/builds.ts'
 import { nextSequence } from '../tags/rules/next-note.ts'
 import type { TagNotes } from '../tags/tag-notes.ts'
-import type { RequestedPart, TagPulls } from '../tags/tag-pulls.ts'
+import type { TagPulls } from '../tags/tag-pulls.ts'
 import { admit } from './admit.ts'
 import type { LastPull, OpenFacts, PublicBasis, TagDecision } from './facts.ts'
 import { type FactSources, gather } from './questions.ts'
@@ -140,7 +141,7 @@ export class TagFacts {
     startCheck: () => Promise<TagCheck>,
   ): Promise<ResolvedTag> {
     const { builds, pulls, attempts, recheck, hasPage, isWithdrawn, isUnrestricted } = this.#options
-    const pulled = { registry: name.registry, repository: name.repository, reference: name.tag }
+    const pulled = pulledNameOf(name)
     // To choose among the cluster's builds, the node must read their manifests and configurations from peers. That is unnecessary if
     // the registry confirms the tag, so the choice starts only when it is needed.
     let choosing: Promise<ClusterBuild> | undefined

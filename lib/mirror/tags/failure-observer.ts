@@ -1,6 +1,6 @@
 import type { ManifestName } from '../../adapters/upstream/registry-client.ts'
 import type { Miss } from '../../base/core/lookup.ts'
-import type { RequestedPart } from './tag-pulls.ts'
+import type { RequestedPart } from './pull-records.ts'
 
 /** Learns of the pulls that fail, and supplies the cause for containerd's error. It decides no pull. */
 export interface FailureObserver {

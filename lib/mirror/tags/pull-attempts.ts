@@ -1,6 +1,5 @@
 import { silenceTiming } from '../../adapters/upstream/endpoint-state.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
-import { createLru } from '../../base/core/lru.ts'
 import { type ListPods, type PodFacts, type RunningContainer, userIdOf } from '../../base/core/pods.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
@@ -17,7 +16,7 @@ import {
   pullingPods,
   refreshingPods,
 } from '../access/rules/pulling-pods.ts'
-import { keyOf } from '../access/verdict.ts'
+import type { PullRecords } from './pull-records.ts'
 import {
   type AttemptEvent,
   type AttemptRecord,
@@ -28,9 +27,8 @@ import {
   step,
 } from './rules/retries.ts'
 
-const maxNames = 1_024
-
 export interface PullAttemptsOptions {
+  readonly records: PullRecords
   /** The repository that a rewritten name stands for. */
   readonly originalOf: (registry: string, asked: string) => string
   /** Undefined if Starling may not list this node's pods. */
@@ -65,7 +63,6 @@ const secretsOf = (pod: PodFacts) => (pod.pullSecrets.length > 0 ? userIdOf(pod)
 /** Feeds containerd's requests and the node's pods to the model in `rules/retries.ts`, which has one record for each image name. */
 export class PullAttempts {
   readonly #options: PullAttemptsOptions
-  readonly #records = createLru<string, { name: PulledName; attempts: AttemptRecord }>(maxNames)
   /** The number of secrets that have been tried before a retry, by `secretsOf`. */
   readonly #limited: LimitedUsers<number>
   /** After a list of the pods has timed out, another request would delay each further secret by the same time. */
@@ -94,8 +91,8 @@ export class PullAttempts {
   /** Call when containerd requests a part. A request for a web page, or at the second entry, means that its attempt has failed. */
   downloads({ registry, repository }: BlobName, hasFailed: boolean): void {
     const original = this.#options.originalOf(registry, repository)
-    for (const { name, attempts } of [...this.#records.values()])
-      if (name.registry === registry && name.repository === original && isLatestOpen(attempts))
+    for (const { name, attempts } of this.#options.records.list({ registry, repository: original }))
+      if (attempts && isLatestOpen(attempts))
         this.#step(name, { type: hasFailed ? 'download-failed' : 'accepted' })
   }
 
@@ -172,18 +169,18 @@ export class PullAttempts {
     if (known !== undefined) return known
     const check = await request()
     const isRefusal = (check.state === 'refused' || check.state === 'missing') && check.page === undefined
-    if (isRefusal && check.hasLogin && this.#records.has(keyOf(name)))
+    if (isRefusal && check.hasLogin && this.#options.records.peek(name)?.attempts)
       this.#step(name, { type: 'refused', check })
     return check
   }
 
   #attemptsOf(name: PulledName): AttemptRecord {
-    return this.#records.peek(keyOf(name))?.attempts ?? noAttempts(this.#options.clock.monotonicMs())
+    return this.#options.records.peek(name)?.attempts ?? noAttempts(this.#options.clock.monotonicMs())
   }
 
   #step(name: PulledName, event: AttemptEvent): void {
     const attempts = step(this.#attemptsOf(name), event, this.#options.clock.monotonicMs())
-    this.#records.set(keyOf(name), { name, attempts })
+    this.#options.records.touch(name).attempts = attempts
   }
 
   /** Undefined if the pods cannot be listed. */

@@ -2,18 +2,16 @@ import type { RegistryHealth } from '../../adapters/upstream/registry-health.ts'
 import { type CatalogService, isInCluster, type TagName } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import { createLru } from '../../base/core/lru.ts'
 import { addedBy, imageKey } from '../../base/core/store-view.ts'
 import type { OpenImages } from '../access/open-images.ts'
 import { byDigest } from '../access/verdict.ts'
-import { nameOf } from './tag-pulls.ts'
-
-const maxPending = 1_024
+import { type PullRecords, pulledNameOf } from './pull-records.ts'
 
 /** Why the cluster has resolved a name: by `public.duringOutage`, because the registry has failed, or as it always would. */
 export type ServedBy = 'record' | 'fallback' | 'rule'
 
 export interface ServedPullsOptions {
+  readonly records: PullRecords
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'findHolders'>
   readonly images: Pick<OpenImages, 'withdrawalOf'>
   readonly health: Pick<RegistryHealth, 'resolved'>
@@ -24,8 +22,6 @@ export class ServedPulls {
   readonly #options: ServedPullsOptions
   /** The builds of the node's images, except kept copies, by `imageKey`. */
   readonly #stored = new Map<string, Digest>()
-  /** The last pull of each name. A retry replaces it. */
-  readonly #pending = createLru<string, { readonly digest: Digest; complete(): void }>(maxPending)
 
   constructor(options: ServedPullsOptions) {
     this.#options = options
@@ -41,12 +37,13 @@ export class ServedPulls {
     const complete = () => void counting.then((count) => count?.())
     // The store reports no change for a pull of an image that the node has.
     if (this.#stored.values().some((stored) => stored === digest)) complete()
-    else this.#pending.set(nameOf(name), { digest, complete })
+    else this.#options.records.touch(pulledNameOf(name)).served = { digest, complete }
   }
 
   /** Call when a pull is left to the registry, so that its image does not complete an earlier attempt. */
   declined(name: TagName): void {
-    this.#pending.delete(nameOf(name))
+    const record = this.#options.records.peek(pulledNameOf(name))
+    if (record) record.served = undefined
   }
 
   storeChanged(change: StoreChange): void {
@@ -59,10 +56,11 @@ export class ServedPulls {
       targets.add(target)
     }
     if (targets.size === 0) return
-    for (const [key, { digest, complete }] of [...this.#pending]) {
-      if (!targets.has(digest)) continue
-      this.#pending.delete(key)
-      complete()
+    for (const record of this.#options.records.list()) {
+      const { served } = record
+      if (served === undefined || !targets.has(served.digest)) continue
+      record.served = undefined
+      served.complete()
     }
   }
 }

@@ -1,10 +1,11 @@
-import type { TagName, TagNote } from '../../base/core/cluster.ts'
+import type { TagName } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
-import type { TagCheck } from '../../base/core/tag-check.ts'
+import type { RepositoryName } from '../access/rules/image-access.ts'
+import { type PullRecords, pulledNameOf, type RequestedPart, type TagPull } from './pull-records.ts'
 
 const maxPulls = 1_024
 
@@ -12,43 +13,22 @@ export const nameOf = ({ registry, repository, tag }: TagName): string => `${reg
 
 export const buildKey = (name: TagName, digest: Digest): string => `${nameOf(name)}@${digest}`
 
-export interface RequestedPart extends BlobName {
-  readonly isManifest: boolean
-}
-
-/** A pull of a tag on this node, until its build arrives. */
-export interface TagPull {
-  readonly name: TagName
-  readonly startedMs: number
-  /** `unknown`: another mirror may respond in place of the registry. */
-  readonly source: 'registry' | 'cluster' | 'unknown'
-  /** The registry's build, if Starling has seen it. */
-  readonly digest: Digest | undefined
-  readonly check: TagCheck | undefined
-  /** The cluster's notes at the start, because a holder may leave before the image is unpacked. */
-  readonly notes: readonly TagNote[]
-  /** The place of the registry's response among those notes. */
-  readonly sequence: number
-  /** The last part that containerd has requested in vain. */
-  unserved?: RequestedPart & { readonly atMs: number }
-}
-
 /** Connects the requests of a pull by tag with each other, with its image and with its retry. */
 export class TagPulls {
-  /** The last pull of each tag. */
-  readonly #pulls = createLru<string, TagPull>(maxPulls)
+  readonly #records: PullRecords
   /** The pulls whose build is known, by `buildKey`. The next pull of a tag can begin before the store reports that build. */
   readonly #byBuild = createLru<string, TagPull>(maxPulls)
   readonly #clock: Clock
 
-  constructor(clock: Clock) {
+  constructor(records: PullRecords, clock: Clock) {
+    this.#records = records
     this.#clock = clock
   }
 
   /** @param build the cluster's build, if that is the source */
   begin(facts: Omit<TagPull, 'startedMs'>, build?: Digest): void {
     const pull = { startedMs: this.#clock.monotonicMs(), ...facts }
-    this.#pulls.set(nameOf(pull.name), pull)
+    this.#records.touch(pulledNameOf(pull.name)).tagPull = pull
     if (build !== undefined) this.#byBuild.set(buildKey(pull.name, build), pull)
   }
 
@@ -63,7 +43,7 @@ export class TagPulls {
   }
 
   last(name: TagName): TagPull | undefined {
-    return this.#ifRecent(this.#pulls.peek(nameOf(name)))
+    return this.#ifRecent(this.#records.peek(pulledNameOf(name))?.tagPull)
   }
 
   #ifRecent(pull: TagPull | undefined): TagPull | undefined {
@@ -78,7 +58,8 @@ export class TagPulls {
     const known = last?.digest === digest ? last : this.#ifRecent(this.#byBuild.peek(key))
     const pull = known ?? (last?.source === 'cluster' ? undefined : last)
     this.#byBuild.delete(key)
-    if (known === undefined || known === last) this.#pulls.delete(nameOf(name))
+    const record = this.#records.peek(pulledNameOf(name))
+    if (record && (known === undefined || known === last)) record.tagPull = undefined
     if (replaced !== undefined) this.removed(name, replaced, pull?.startedMs)
     return pull
   }
@@ -91,9 +72,7 @@ export class TagPulls {
 
   /** A request by digest names no tag, so it is attributed to the pull of that digest, or else to the repository's latest. */
   #pullOf(part: BlobName): TagPull | undefined {
-    const pulls = [...this.#pulls.values()].filter(
-      ({ name }) => name.repository === part.repository && name.registry === part.registry,
-    )
+    const pulls = this.#latest(part)
     return pulls.find(({ digest }) => digest === part.digest) ?? pulls[0]
   }
 
@@ -106,6 +85,11 @@ export class TagPulls {
 
   /** The registries of recent pulls, the latest first. */
   registries(): string[] {
-    return [...new Set(this.#pulls.values().map(({ name }) => name.registry))]
+    return [...new Set(this.#latest().map(({ name }) => name.registry))]
+  }
+
+  #latest(only?: RepositoryName): TagPull[] {
+    const pulls = this.#records.list(only).flatMap(({ tagPull }) => tagPull ?? [])
+    return pulls.sort((a, b) => b.startedMs - a.startedMs)
   }
 }

@@ -7,6 +7,7 @@ import { keptStoreImage, StoreView } from '../../../lib/base/core/store-view.ts'
 import { Evidence } from '../../../lib/mirror/access/evidence.ts'
 import { Grants } from '../../../lib/mirror/access/grants.ts'
 import { byDigest } from '../../../lib/mirror/access/verdict.ts'
+import { PullRecords } from '../../../lib/mirror/tags/pull-records.ts'
 import { TagNotes } from '../../../lib/mirror/tags/tag-notes.ts'
 import { TagPulls } from '../../../lib/mirror/tags/tag-pulls.ts'
 import { quiet } from '../../cluster/catalog/replica/catalog-node.ts'
@@ -55,7 +56,7 @@ function startNode(dataDir: string) {
   const notes = new TagNotes({
     catalog,
     clock,
-    pulls: new TagPulls(clock),
+    pulls: new TagPulls(new PullRecords(), clock),
     isEnabled: () => true,
     applies: () => true,
     onPulled() {},

@@ -185,7 +185,7 @@ for (const [title, pods, situation, expected] of [
     'a declared outage has no effect without public.duringOutage',
     [pod('shop')],
     { isDeclared: true, mode: 'false' },
-    { state: 'unproven' },
+    { state: 'no-pod' },
   ],
   [
     'containerd does not wait for a silent registry',

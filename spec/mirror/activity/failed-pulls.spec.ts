@@ -10,7 +10,7 @@ import { OfferFilter } from '../../../lib/base/core/reference.ts'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
 import { FailedPulls, type FailedPullsOptions } from '../../../lib/mirror/activity/failed-pulls.ts'
 import { obstacleOf } from '../../../lib/mirror/admission/reasons.ts'
-import type { TagPull } from '../../../lib/mirror/tags/tag-pulls.ts'
+import type { TagPull } from '../../../lib/mirror/tags/pull-records.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 
 const registry = 'r.test'

@@ -1,6 +1,7 @@
 import type { PodFacts, RunningContainer } from '../../../lib/base/core/pods.ts'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
 import { PullAttempts } from '../../../lib/mirror/tags/pull-attempts.ts'
+import { PullRecords } from '../../../lib/mirror/tags/pull-records.ts'
 
 export const name = { registry: 'r.test', repository: 'app', reference: '1' }
 export const refused: TagCheck = { state: 'refused', hasCredentials: false, hasLogin: true }
@@ -41,6 +42,7 @@ export function createNode({ listsPods = false, tryMs = 100, isLimited = false, 
       .map(({ index, credentials, backOffs }) => factsOf(`${index}`, `${credentials}`, backOffs > 0)),
   ]
   const attempts = new PullAttempts({
+    records: new PullRecords(),
     originalOf: (_, asked) => asked.replace('rewritten/', ''),
     isLimited: () => state.isLimited,
     isStillLimited: async () => !state.hasRecovered,

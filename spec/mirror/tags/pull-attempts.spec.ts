@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
 import { listingMs } from '../../../lib/mirror/access/rules/pulling-pods.ts'
 import { PullAttempts } from '../../../lib/mirror/tags/pull-attempts.ts'
+import { PullRecords } from '../../../lib/mirror/tags/pull-records.ts'
 import { fc } from '../../support/fast-check.ts'
 import { createNode, name, refused, secrets } from './kubelet-model.ts'
 
@@ -101,6 +102,7 @@ describe("the node's pods", () => {
     })
     const clock = { monotonicMs: () => 0, wallMs: () => 0 }
     const attempts = new PullAttempts({
+      records: new PullRecords(),
       originalOf: (_, asked) => asked,
       isLimited: () => false,
       isStillLimited: async () => false,

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { StoreChange } from '../../../lib/base/core/content-store.ts'
+import { PullRecords } from '../../../lib/mirror/tags/pull-records.ts'
 import { ServedPulls } from '../../../lib/mirror/tags/served-pulls.ts'
 import { fakeCatalog } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
@@ -14,6 +15,7 @@ const kept: StoreChange = { ...pulled, image: { ...image, namespace: 'kept', kep
 it('counts a pull once its image is stored, and no failed attempt', async () => {
   let count = 0
   const pulls = new ServedPulls({
+    records: new PullRecords(),
     catalog: { ...fakeCatalog({ registries: [name.registry] }), hasLocal: () => true },
     images: { withdrawalOf: () => undefined },
     health: { resolved: async () => () => count++ },
@@ -37,6 +39,7 @@ for (const withdrawal of [undefined, 'refused'] as const)
   it(`a namespace's pull of ${withdrawal ? 'a refused public image is no' : 'a private image is a'} sign of an outage`, () => {
     const reported: object[] = []
     const pulls = new ServedPulls({
+      records: new PullRecords(),
       catalog: { ...fakeCatalog({ registries: [name.registry] }), hasLocal: () => true },
       images: { withdrawalOf: () => withdrawal },
       health: { resolved: async (_, pull) => void reported.push(pull) },

@@ -4,6 +4,7 @@ import type { TagNote } from '../../../lib/base/core/cluster.ts'
 import { TagFacts } from '../../../lib/mirror/admission/tag-facts.ts'
 import { ClusterBuilds } from '../../../lib/mirror/tags/cluster-builds.ts'
 import type { MachineTag, MachineTagOptions } from '../../../lib/mirror/tags/machine-tags.ts'
+import { PullRecords } from '../../../lib/mirror/tags/pull-records.ts'
 import { TagPulls } from '../../../lib/mirror/tags/tag-pulls.ts'
 import { fakeDigest, recordingMetrics } from '../../support/fake-cluster.ts'
 
@@ -34,7 +35,7 @@ function resolverWith(known: readonly TagNote[], { isUnrestricted = false, depen
     }),
     notes,
     clock,
-    pulls: new TagPulls(clock),
+    pulls: new TagPulls(new PullRecords(), clock),
     images: { dependsOnBuild: () => dependsOnBuild },
     check: async () => ({ state: 'refused', hasCredentials: false }),
     isUnavailable: async () => false,

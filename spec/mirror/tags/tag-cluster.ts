@@ -7,6 +7,7 @@ import { TagFacts, type TagFactsOptions } from '../../../lib/mirror/admission/ta
 import { ClusterBuilds } from '../../../lib/mirror/tags/cluster-builds.ts'
 import { MachineTags } from '../../../lib/mirror/tags/machine-tags.ts'
 import type { SavedNotes } from '../../../lib/mirror/tags/notes-file.ts'
+import { PullRecords } from '../../../lib/mirror/tags/pull-records.ts'
 import { TagNotes } from '../../../lib/mirror/tags/tag-notes.ts'
 import { TagPulls } from '../../../lib/mirror/tags/tag-pulls.ts'
 import { fakeCatalog, fakeDigest, fakeMembership, recordingMetrics } from '../../support/fake-cluster.ts'
@@ -69,7 +70,7 @@ export function createCluster(options: Partial<TagFactsOptions> = {}) {
         ),
     }
     const clock = { monotonicMs: () => state.wallMs, wallMs: () => state.wallMs + skewMs }
-    const pulls = new TagPulls(clock)
+    const pulls = new TagPulls(new PullRecords(), clock)
     const notes = new TagNotes({
       catalog,
       pulls,
