@@ -15,7 +15,6 @@ import { userRecords } from '../images/keep/keep-facts.ts'
 import { tagMark } from '../images/keep/plan/cluster.ts'
 import { decidingUrls } from '../mirror/access/deciding-urls.ts'
 import { DeclaredOutages, declarationsFile, maxDeclaredMs } from '../mirror/access/declared-outages.ts'
-import { heldDigests } from '../mirror/access/held-digests.ts'
 import { LimitedPulls } from '../mirror/access/limited-pulls.ts'
 import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { SilentRegistries } from '../mirror/access/silent-registries.ts'
@@ -110,7 +109,11 @@ export function createOutages(
       clock,
     }),
     audience: () => settings().outageAudience,
-    held: (name) => heldDigests(catalog, name),
+    // A layer must not resolve as an image, because it could be a manifest that the registry has never validated.
+    held: (name) =>
+      isDigest(name.reference)
+        ? catalog.builds(name.registry, name.repository).filter((digest) => digest === name.reference)
+        : builds.held(tagOf(name)),
     choose: async (name) =>
       isDigest(name.reference) ? name.reference : (await builds.choose(tagOf(name))).digest,
     hasNoEndpoint: (registry) => settings().hasNoUpstream?.(registry) === true,
