@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
+import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { sleepingImage } from '../support/kube/images.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
@@ -154,6 +155,8 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         image.set(rules)
         assert.equal(await pod.start(), false)
         const status = pod.status()
+        // Under a limit, the attempts of one pod's secrets share Starling's own request.
+        if (rules.limits === 'all') await elapse(3_000, "the kubelet's back-off")
         image.set({ failsAt: 'challenge' })
         assert.ok(await pod.start(), `${status}, and then ${pod.status()}`)
       })

@@ -12,7 +12,7 @@ describe('private: credentials', () => {
     const { isOpen } = await world.start({ holds: ['app:1'] })
     assert.deepEqual([await isOpen(), world.state.requests], [false, []])
     await world.run(1_000)
-    world.later(401).ms += 2 * 86_400_000
+    world.later(200).ms += 2 * 86_400_000
     await world.run(60_000)
     assert.deepEqual([await isOpen(), world.state.requests], [true, ['app:1', 'app:1']])
   })
