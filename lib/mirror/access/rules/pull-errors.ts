@@ -66,22 +66,3 @@ export function podsWithoutServerError(
     (users.has(userIdOf(pod)) && !pod.pullErrors.some((text) => mentions(text, name)))
   return failing.length === 0 ? undefined : waiting.filter((pod) => !isCovered(pod))
 }
-
-/**
- * The registry's response to a pod's last pull, if the pod's status shows it:
- *
- * - `refusal`: it has refused the credentials.
- * - `failure`: it has failed, or limited the rate.
- * - `withheld`: it has refused them or lacks the image. From 2.1, containerd reports the mirror's error in place of a 404, and of any
- *   response of a token service.
- */
-export function reportedResponse(
-  { pullErrors }: PodFacts,
-  name: PulledName,
-): 'refusal' | 'failure' | 'withheld' | undefined {
-  const has = (pattern: RegExp) => pullErrors.some((text) => mentions(text, name) && pattern.test(text))
-  // The kubelet lists an error for each of the pod's secrets, and a valid one may only have been limited.
-  if (has(/: (?:408|420|429|5\d\d)\b/)) return 'failure'
-  if (has(/: 40[13]\b|: pull access denied/)) return 'refusal'
-  return has(/not found, or not authorized at |: not found$/) ? 'withheld' : undefined
-}

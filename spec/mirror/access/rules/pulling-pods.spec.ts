@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { reportedResponse } from '../../../../lib/mirror/access/rules/pull-errors.ts'
 import {
   haveAllFailed,
   mayHidePull,
@@ -55,8 +54,3 @@ it("does not take an unchanged pod as proof that another pod's sandbox hides no 
 })
 
 it('sees no retry without a waiting pod', () => assert.equal(haveAllFailed([], name), false))
-
-it("does not take another image's server error for the registry's response", () => {
-  const pullErrors = ['other: 503 Service Unavailable', 'app: 401 Unauthorized']
-  assert.equal(reportedResponse({ ...pod('app'), pullErrors }, name), 'refusal')
-})
