@@ -90,9 +90,8 @@ describe('a registry that does not respond, on containerd 1.7 and 2', { skip }, 
         host.intercept = async () => 503
         const { starling } = lab.node(1)
         lab.apis[1]?.pods.delete(name.replace(/\/.*/, ''))
-        const { verdict, steps } = await starling.ops<ExplainView>(`explain/${name}`)
-        const text = kind === 'private' ? verdict : steps.find(({ step }) => step === 'tag')?.text
-        assert.ok(text?.includes(new URL(cache.url).host), text)
+        const { verdict } = await starling.ops<ExplainView>(`explain/${name}`)
+        assert.ok(verdict.includes(new URL(cache.url).host), verdict)
       })
 
     for (const kind of ['public', 'private'] as const)
