@@ -265,7 +265,7 @@ export class Facts {
         return
       case 'registry':
         this.state = step.state
-        if (step.state.endsWith('limit')) this.#limitSeconds.fill(limitSeconds)
+        if (step.state === 'limit' || step.state === 'anonymous-limit') this.#limitSeconds.fill(limitSeconds)
         for (const copy of this.#copies) {
           copy.wasLocked ||= !copy.isProtected && withdrawals[step.state] === 'refused'
           this.#mayNotice(copy)

@@ -130,7 +130,7 @@ export function allowedOutcomes(pull: Pull, { control, resolved }: Observed, fac
 function allowedBackOffs(pull: Pull, { control }: Observed, { build }: Result, facts: Facts): number {
   if (facts.importOf(pull) !== undefined) return 0
   if (control !== undefined) return pull.isBrieflyLimited ? 1 : 0
-  if (['failing', 'unreachable', 'stalled'].includes(facts.state) && !facts.mayPause(pull.node)) return 0
+  if (outages.includes(facts.state) && facts.state !== 'maintenance' && !facts.mayPause(pull.node)) return 0
   // Without a kubelet, no further credentials and no retry follow.
   const isOpen = build !== undefined && facts.mustBePublic({ repository: pull.repository, build })
   return facts.isStandalone && isOpen ? 0 : 1

@@ -127,7 +127,10 @@ export async function startRealContract(bin?: string, labOptions = {}) {
     images: (node) => lab.node(node).starling.ops('images'),
     explain: (node, name) => lab.node(node).starling.ops(`explain/${name}`),
     async declare(isDown) {
-      await succeed('outage', registry, ...(isDown ? [] : ['--end']))
+      assert.equal(
+        (await lab.node(0).starling.cli('outage', registry, isDown ? '--for=1h' : '--end')).code,
+        0,
+      )
       await elapse(5000, 'the spread of a declaration')
     },
     pass: (durationMs) => elapse(durationMs, "the kubelet's back-off, or the length of a fault"),

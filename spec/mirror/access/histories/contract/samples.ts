@@ -285,6 +285,13 @@ export const podSamples: Readonly<Record<string, readonly Step[]>> = {
       podOf('shop', name, 2),
     ]),
   ],
+  'a registry that drops packets is down for public and private images': [
+    ...runsWeb,
+    ...runsShop,
+    registry('silent'),
+    ...everyPod(shop),
+    ...everyPod(web),
+  ],
   "a pod's second secret gets the registry's build": [
     ...runsWeb,
     push(web, 1),

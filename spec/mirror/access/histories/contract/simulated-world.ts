@@ -1,12 +1,10 @@
 import { mkdir, rm, writeFile } from 'node:fs/promises'
-import { STATUS_CODES } from 'node:http'
 import { join } from 'node:path'
 import { readHostsSnapshot } from '../../../../../lib/adapters/hosts-toml/hosts-snapshot.ts'
 import { renderHostsToml } from '../../../../../lib/adapters/hosts-toml/hosts-toml.ts'
 import { mirrorAccess } from '../../../../../lib/adapters/hosts-toml/mirror-access.ts'
 import { upstreamHosts } from '../../../../../lib/adapters/hosts-toml/upstream-hosts.ts'
 import { toStoreImage } from '../../../../../lib/adapters/stores/containerd/listing.ts'
-import { RequestFailure, UpstreamConnections } from '../../../../../lib/adapters/upstream/connections.ts'
 import { RegistryClient } from '../../../../../lib/adapters/upstream/registry-client.ts'
 import { parseConfig } from '../../../../../lib/base/config/config-file.ts'
 import { parseRegistries } from '../../../../../lib/base/config/registries-file.ts'
@@ -19,16 +17,17 @@ import { parseManifest } from '../../../../../lib/base/core/manifest.ts'
 import { secondEntryHeader, secondEntryPath } from '../../../../../lib/base/core/mirror-header.ts'
 import { userIdOf } from '../../../../../lib/base/core/pods.ts'
 import { parseReference } from '../../../../../lib/base/core/reference.ts'
-import { type EndpointProbe, impossibleDigest } from '../../../../../lib/base/core/tag-check.ts'
 import { StandaloneHost } from '../../../../../lib/node/standalone-host.ts'
+import { elapse } from '../../../../support/elapse.ts'
 import { installedSettings } from '../../../../support/installed.ts'
 import type { PlatformImage, TestBlob } from '../../../../support/oci-image.ts'
 import { tempFolder } from '../../../../support/temp-folder.ts'
 import { registries, startNodes } from '../simulated-nodes.ts'
 import { SimulatedStore } from '../simulated-store.ts'
 import { startVirtualTime } from '../virtual-time.ts'
+import { connectInMemory, dialMs, errorOf, probeOf, replace } from './simulated-network.ts'
 import type { Endpoints, Installation } from './steps.ts'
-import { page, startUpstreams, type Upstreams } from './upstreams.ts'
+import { page, startUpstreams } from './upstreams.ts'
 import type { ContractWorld } from './world.ts'
 
 const [registry] = registries
@@ -44,46 +43,6 @@ const settingsOf = (installation: Installation) =>
     hosts: {},
     'trusting-hosts': { public: { duringOutage: true } },
   })[installation]
-
-function replace<T extends object, K extends keyof T>(target: T, key: K, value: T[K]): Disposable {
-  const original = target[key]
-  target[key] = value
-  return { [Symbol.dispose]: () => void Object.assign(target, { [key]: original }) }
-}
-
-/** Passes Starling's requests to the registries without a socket, so that they take only virtual time. */
-const connectInMemory = (upstreams: Upstreams) =>
-  replace(UpstreamConnections.prototype, 'send', async (url, { method, headers, onConnect }) => {
-    const host = upstreams.hostAt(url.href)
-    const request = {
-      method,
-      url: url.pathname + url.search,
-      headers: { 'user-agent': 'starling', ...(headers as object) },
-    }
-    onConnect?.()
-    const response = host && (await upstreams.handle(host, request))
-    if (response === undefined)
-      throw new RequestFailure('unreachable', 'ECONNRESET', `${url.host} closes connections`)
-    return method === 'HEAD' ? { ...response, body: Buffer.alloc(0) } : response
-  })
-
-/** Containerd's pull of a digest that cannot exist. */
-const probeOf =
-  (upstreams: Upstreams): EndpointProbe =>
-  async ({ repository }, { url }) => {
-    const host = upstreams.hostAt(url)
-    const request = { method: 'HEAD', url: `/v2/${repository}/manifests/${impossibleDigest}`, headers: {} }
-    const { status = 503 } = (host && (await upstreams.handle(host, request))) ?? {}
-    if (status === 200) return 'page'
-    return status === 429 || status >= 500 ? 'failed' : 'responded'
-  }
-
-/** The words in which containerd reports a host's response to a HEAD request. */
-function errorOf(status: number, url: string): string {
-  if (status === 401) return 'pull access denied, repository does not exist or may require authorization'
-  if (status === 404) return 'not found'
-  return `unexpected status from HEAD request to ${url}: ${status} ${STATUS_CODES[status]}`
-}
 
 /** Nodes in this process and in virtual time. Containerd and the import plugin are simulated by the names and labels that they write. */
 export async function startSimulatedContract({
@@ -167,12 +126,14 @@ export async function startSimulatedContract({
       if (!capabilities.some((name) => name === 'pull')) continue
       const upstream = upstreams.hostAt(url)
       if (upstream !== undefined) {
+        if (node !== 'control' && upstreams.dropsPackets(upstream))
+          await elapse(dialMs.containerd, 'a connection attempt')
         const request = () => upstreams.respond(upstream, { repository, reference, ...client, role })
         const first = request()
         const found = first === 503 && host === server ? request() : first
         if (typeof found !== 'number') return found
         const manifestUrl = `${upstreams.urlOf(upstream)}/v2/${repository}/manifests/${reference}`
-        const isCut = upstreams.state.registry === 'unreachable'
+        const isCut = ['unreachable', 'silent'].includes(upstreams.state.registry)
         client.error = isCut
           ? `failed to do request: Head "${manifestUrl}": EOF`
           : errorOf(found, manifestUrl)

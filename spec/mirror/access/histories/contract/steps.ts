@@ -27,14 +27,23 @@ const obstacles = ['hidden', 'anonymous-limit', 'hiccup', 'slow'] as const
  * `stalled`: the registry fails after a long silence, and the cache before it is slow.
  */
 type SampleState = 'maintenance' | 'hidden-page' | 'stalled'
+/** Every packet is dropped. Only the simulation can do that. */
+type SimulatedState = 'silent'
 /**
  * `limit`: every request gives 429, and with `account-limit` only those after a login. `broken-storage`: every authorized request gives
  * 503. `locked`: public repositories need credentials. `refusing`: no credentials suffice. `blocked`: every manifest gives 412.
  */
 const denials = ['limit', 'account-limit', 'broken-storage', 'locked', 'refusing', 'blocked'] as const
-export type RegistryState = 'up' | (typeof failures | typeof obstacles | typeof denials)[number] | SampleState
+export type RegistryState =
+  'up' | (typeof failures | typeof obstacles | typeof denials)[number] | SampleState | SimulatedState
 /** The registry fails for every client, before any login. */
-export const outages: readonly RegistryState[] = ['failing', 'unreachable', 'maintenance', 'stalled']
+export const outages: readonly RegistryState[] = [
+  'failing',
+  'unreachable',
+  'maintenance',
+  'stalled',
+  'silent',
+]
 
 /** `hosts` have no kubelet. `trusting-hosts` also set `public.duringOutage: true`. */
 export type Installation = 'kubernetes' | 'hosts' | 'trusting-hosts'
@@ -294,7 +303,15 @@ export function* randomFaultSteps(rng: Rng, installation: Installation): Generat
     yield* steps
     if (isDeclared) yield { type: 'declare', isDown: false }
   }
-  const faults = [...failures, ...denials, ...denials, 'anonymous-limit', 'hiccup', 'failing'] as const
+  const faults = [
+    ...failures,
+    ...denials,
+    ...denials,
+    'anonymous-limit',
+    'hiccup',
+    'failing',
+    'silent',
+  ] as const
   for (const name of names.slice(-2)) yield* [push(name), pull(clients[0], name)]
   for (;;) {
     if (rng.next() < 0.6) yield push(pick(names))
@@ -304,7 +321,9 @@ export function* randomFaultSteps(rng: Rng, installation: Installation): Generat
       yield* underFault(pick(faults), [...disturbance(), ...disturbance()])
     yield { type: 'recover' }
     const pulls = clients.map((client) => pull(client))
-    yield* rng.next() < 0.25 ? pulls : underFault(pick(['failing', 'unreachable', 'limit'] as const), pulls)
+    yield* rng.next() < 0.25
+      ? pulls
+      : underFault(pick(['failing', 'unreachable', 'silent', 'limit'] as const), pulls)
     yield rng.next() < 0.5 ? { type: 'recover' } : { type: 'registry', state: 'up' }
   }
 }

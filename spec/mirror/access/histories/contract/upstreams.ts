@@ -102,7 +102,7 @@ export async function startUpstreams(slowMs = 3 * tagCheckMs) {
     if (host === 'lacking') return 403
     if (host === 'mirror')
       return mirrored.get(`${reference.includes(':') ? '' : repository} ${reference}`) ?? 404
-    if (now === 'failing' || now === 'unreachable') return 503
+    if (now === 'failing' || now === 'unreachable' || now === 'silent') return 503
     if (now === 'limit') return 429
     if (now === 'hiccup' && (isStarling || !hasHiccuped)) {
       hasHiccuped ||= !isStarling
@@ -191,6 +191,7 @@ export async function startUpstreams(slowMs = 3 * tagCheckMs) {
     state,
     respond,
     handle,
+    dropsPackets: (host: Host | undefined) => host === 'registry' && state.registry === 'silent',
     hostAt: (url: string) => hostNames.find((host) => urls.get(host) === URL.parse(url)?.origin),
     /** Returns the cost, which grows until the next call. */
     beginPull(): PullCost {
