@@ -11,8 +11,8 @@ const standing = (reason: string, more = {}) => ({
   standing: { access: { isOpen: reason === 'public', reason }, ...more },
 })
 
-/** By default, a pod that has run the build waits at the second entry, and the registry is down. Returns the proof or the state. */
-function decide(known: object) {
+/** By default, a pod that has run the build waits at the second entry, and the registry is down. */
+function decisionOn(known: object) {
   const values = {
     isOpen: false,
     entry: 'second',
@@ -29,7 +29,12 @@ function decide(known: object) {
     ...known,
   }
   const facts = new Proxy(values, { get: (_, name) => () => values[name as never] })
-  const decision = assume(admit(values as never as Parameters<typeof admit>[0]), facts as never)
+  return assume(admit(values as never as Parameters<typeof admit>[0]), facts as never)
+}
+
+/** Returns the proof or the state. */
+function decide(known: object) {
+  const decision = decisionOn(known)
   return decision.state === 'served' ? decision.proof : decision.state
 }
 
@@ -54,6 +59,11 @@ for (const audience of ['namespaces', 'all'])
       [{ ...up, isDeclared: true, entry: 'first' }, 'unproven'],
       [{ ...up, podsWithoutServerError: [] }, 'reported'],
       [{ ...up, podsWithoutServerError: ['bank/api'] }, 'not-failing'],
+      [
+        { ...up, podsWithoutServerError: ['bank/api'], isDeclared: true, ...standing('blocked') },
+        isForAll ? 'no-pod' : 'unproven',
+      ],
+      [{ ...up, podsWithoutServerError: [], clients: { waiting: [] }, users: [] }, 'no-pod'],
       [{ ...up, areLimited: true }, 'limited'],
       [{ ...up, areLimited: true, hasTriedAll: false }, 'untried'],
       [{ ...up, areLimited: true, hasTriedAll: false, awaitsCredentials: false }, 'limited'],
@@ -74,3 +84,24 @@ for (const audience of ['namespaces', 'all'])
 
 it('no pod gets a private build without public.duringOutage', () =>
   assert.equal(decide({ audience: 'none' }), 'no-pod'))
+
+it('a waiting pod without a record learns that, and whether the registry counts as air-gapped', () => {
+  const users = [{ pod: 'bank/api', waiter: 'bank/api', ran: [], wanted: [] }]
+  const lacking = { state: 'no-pod', lacks: 'record' }
+  for (const [known, expected] of [
+    [{}, lacking],
+    [{ hasNoEndpoint: true }, { ...lacking, isAirGapped: true }],
+    [{ hasNeverResponded: true }, { ...lacking, isAirGapped: true }],
+    [{ clients: { waiting: [] } }, { state: 'no-pod' }],
+  ] as const)
+    assert.deepEqual(decisionOn({ audience: 'namespaces', users, ...known }), expected)
+})
+
+it("a node's tag does not go back, and the decision names the pod that has run only the older build", () => {
+  const ownBuilds = [{ ...build, digest: fakeDigest('newer'), taggedMs: 2 }]
+  const clients = { waiting: ['bank/api', 'shop/api'] }
+  assert.deepEqual(decisionOn({ audience: 'namespaces', ownBuilds, clients }), {
+    state: 'older-build',
+    pod: 'shop/api',
+  })
+})

@@ -91,6 +91,7 @@ for (const [check, hasTimedOut, expected] of [
   [{ ...down, hasLogin: true }, false, true],
   [{ ...refused, refusedBy: 'registry' }, false, false],
   [refused, false, true],
+  [hidden, false, true],
   [undecided, false, true],
   [undecided, true, false],
   [down, false, false],
@@ -119,6 +120,7 @@ it('a confirmed tag needs neither the pods nor the choice of a build, and a fail
 
 table('without a second entry', {}, [
   [{ check: down }, 'unchecked'],
+  [{ check: { ...down, hasLogin: true }, hasUntriedCredentials: true }, 'unchecked'],
   [{ check: undecided, publicBy: 'served' }, 'registry'],
   [{ check: undecided, publicBy: 'import' }, 'unchecked'],
   [{ check: { ...undecided, isLate: true }, publicBy: 'import' }, 'registry'],
@@ -133,3 +135,16 @@ table('without a second entry', {}, [
   [{ check: needsLogin, publicBy: 'served', isRetry: true }, 'unchecked'],
   [{ check: needsLogin, publicBy: 'setting', isRetry: true }, 'registry'],
 ])
+
+it("a prediction makes a check of its own, and the second entry needs no earlier pull's outcome", () => {
+  const asked: string[] = []
+  decide({ entry: 'second', isPull: false } as never, asked)
+  decide({ entry: 'second', isUnrestricted: true, check: refused } as never, asked)
+  assert.deepEqual([asked.includes('firstCheck'), asked.includes('lastPull')], [false, false])
+})
+
+it('after a failed download, only a build that the registry still names counts as replaced', () => {
+  const isReplaced = (check: object) =>
+    decide({ entry: 'first', check, hasDownloadFailed: true } as never).isReplaced
+  assert.deepEqual([moved, { ...down, isSilent: true }].map(isReplaced), [true, undefined])
+})
