@@ -232,11 +232,11 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     await finish()
   })
 
-  it('serves a public image although a firewall blocks its registry, or that has lost it', async () => {
+  it("serves a public image although a firewall's web page blocks its registry, or that has lost it", async () => {
     const name = await push('open/lasting')
     await pull(first, name)
     await Promise.all([second, third].map((node) => shows(node, name, 'public')))
-    using blocking = await startFailingRegistry(world.lab, 403)
+    using blocking = await startFailingRegistry(world.lab, 403, /^/, { 'content-type': 'text/html' })
     using emptied = await startFailingRegistry(world.lab, 404, /manifests|blobs/)
     for (const failure of [blocking, emptied]) {
       route(failure)

@@ -201,11 +201,11 @@ export async function setPrivate(
 }
 
 /** A registry that responds with one error status to the matching paths, and with 200 to others. */
-export async function startFailingRegistry(lab: Lab, status: number, paths = /^/) {
+export async function startFailingRegistry(lab: Lab, status: number, paths = /^/, headers = {}) {
   const { certFile, keyFile } = tlsFiles(lab)
   const tls = { cert: await readFile(certFile), key: await readFile(keyFile) }
   const server = createTlsServer(tls, ({ url = '' }, response) =>
-    response.writeHead(paths.test(url) ? status : 200).end(),
+    response.writeHead(paths.test(url) ? status : 200, headers).end(),
   )
   return {
     host: `${addressOf(lab)}:${await listening(server, 0, addressOf(lab))}`,
