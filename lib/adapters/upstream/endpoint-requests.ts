@@ -35,7 +35,10 @@ export type OwnAttempt = Pick<Attempt, 'steps' | 'response' | 'wasChallenged'> &
 /** The reason for watching an endpoint. After a `last-pull`, containerd does not return to the mirror. */
 export type Purpose = 'pull' | 'last-pull' | 'hint'
 
-type EndpointRequestOptions = Pick<ManifestRequest, 'stopsAtLogin' | 'isBackground' | 'ignoresPause'> & {
+type EndpointRequestOptions = Pick<
+  ManifestRequest,
+  'stopsAtLogin' | 'isBackground' | 'ignoresPause' | 'maxAgeMs'
+> & {
   /**
    * Logs in anonymously, but only to find out whether the host fails after its login. If the host works and refuses the image, the
    * result is its challenge (401), as with `stopsAtLogin`.

@@ -33,8 +33,8 @@ export interface ManifestRequest
   readonly readsPages?: boolean
   /** Sends the request despite a known rate limit. Set it if an outdated response could select an old build. */
   readonly ignoresPause?: boolean | undefined
-  /** The response explains a failure of containerd, so a known rate limit replaces it only if it was met just now. */
-  readonly isEvidence?: boolean
+  /** A known rate limit replaces the response only if it was met within this time. Set it to explain a failure of containerd. */
+  readonly maxAgeMs?: number | undefined
 }
 
 type Name = Pick<ManifestRequest, 'repository' | 'reference'>
@@ -52,7 +52,7 @@ export function requestManifest(
   host: UpstreamHost,
   request: ManifestRequest,
 ): Promise<HostResponse> {
-  const { repository, reference, method = 'HEAD', stopsAtLogin, ignoresPause, isEvidence } = request
+  const { repository, reference, method = 'HEAD', stopsAtLogin, ignoresPause, maxAgeMs } = request
   const repeated = { repository, reference, method, needsNewToken: true, isBackground: true }
   return session.limits.send(host, {
     quota: method === 'GET' ? 'downloads' : 'lookups',
@@ -60,7 +60,7 @@ export function requestManifest(
     isForTag: !isDigest(reference),
     stopsAtLogin,
     ignoresPause,
-    isEvidence,
+    maxAgeMs,
     send: () => sendRequest(session, host, request),
     repeat: () => sendRequest(session, host, repeated),
   })

@@ -1,3 +1,4 @@
+import { retryTimings } from '../../base/core/retry-timings.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { TimeoutError, within } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
@@ -49,7 +50,7 @@ export async function checkOutage(
       onResponse,
       isPatient,
       needsNewToken,
-      isEvidence: true,
+      maxAgeMs: retryTimings.nextSecretMs,
       ...request,
     })
     const limits = () => (isPatient && !isSilent(host) ? patient : usual)

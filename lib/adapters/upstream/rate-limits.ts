@@ -3,7 +3,6 @@
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { limitExpiryMs, type RateLimit } from '../../base/core/rate-limit.ts'
-import { retryTimings } from '../../base/core/retry-timings.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { outcomeOf } from './classify.ts'
 import { type HostResponse, hostId, type LimitDetails } from './host-response.ts'
@@ -26,7 +25,7 @@ export interface LimitedRequest {
   readonly stopsAtLogin?: boolean | undefined
   /** See `ManifestRequest`. */
   readonly ignoresPause?: boolean | undefined
-  readonly isEvidence?: boolean | undefined
+  readonly maxAgeMs?: number | undefined
   send(): Promise<HostResponse>
   /** Sends the request through all its steps, with a new token and without a caller. */
   repeat(): Promise<HostResponse>
@@ -111,8 +110,7 @@ export class RateLimits {
     const record = this.#recordOf(host)
     const nowMs = this.#clock.monotonicMs()
     const [quota, known] = [...record.limits].find(([at, one]) => pauses(one, at, request, nowMs)) ?? []
-    const isOld = nowMs - (known?.seenMs ?? 0) > retryTimings.nextSecretMs
-    if (known === undefined || request.ignoresPause || (request.isEvidence && isOld))
+    if (known === undefined || request.ignoresPause || nowMs - known.seenMs >= (request.maxAgeMs ?? Infinity))
       return this.#observe(host, request, request.send)
     if (quota === request.quota && request.repository !== undefined) known.paused = request
     return { ...known.response, host }

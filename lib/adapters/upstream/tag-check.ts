@@ -1,5 +1,6 @@
 import type { TagName } from '../../base/core/cluster.ts'
 import { createLru } from '../../base/core/lru.ts'
+import { limitDoubtMs } from '../../base/core/rate-limit.ts'
 import { briefMs, type TagCheck } from '../../base/core/tag-check.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import {
@@ -222,6 +223,7 @@ export class TagChecks {
         isBackground: options.hint !== undefined,
         // Without a second entry, this request replaces containerd's own.
         ignoresPause: options.pull?.hasSecondEntry === false,
+        maxAgeMs: options.followsPull ? limitDoubtMs : undefined,
         onStep() {
           stall.refresh()
           update({ isStalled: false, hasRoute: true })

@@ -15,6 +15,9 @@ export interface RateLimit {
 /** A limit has ended if no request has met it for this long. */
 export const limitExpiryMs = 300_000
 
+/** A limit that nothing has met for this long may have ended unnoticed. It is still reported, but selects no build. */
+export const limitDoubtMs = 60_000
+
 /** Whether a limit stops a pull before the registry has resolved its name. */
 export const stopsLookups = (limit: RateLimit | undefined): boolean =>
   limit !== undefined && !limit.isDownloadsOnly

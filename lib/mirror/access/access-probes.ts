@@ -22,6 +22,8 @@ export interface ProbeRequest {
   readonly held: readonly Digest[]
   /** No pull waits for the result, so each host gets as much time as containerd allows. */
   readonly isPatient?: boolean
+  /** See `ManifestRequest`. */
+  readonly ignoresPause?: boolean
 }
 
 /** Whether a host has responded about the image itself. */
@@ -38,15 +40,13 @@ export class AccessProbes {
   }
 
   /** Queries the registry, and records its verdicts. Never rejects. */
-  async verify(name: ManifestName, { held, isPatient }: ProbeRequest): Promise<ImageProbe> {
+  async verify(name: ManifestName, request: ProbeRequest): Promise<ImageProbe> {
     const { client, endpoints, evidence, grants, clock, onResult } = this.#options
-    const { registry } = name
+    const [{ registry }, { held }] = [name, request]
     const startedMs = clock.wallMs()
     const progress: ProbeProgress = { responses: [] }
     const sources = async () => this.#sourcesOf(name, held)
-    const probe = await endpoints
-      .probeImage(name, { held, sources, progress, isPatient })
-      .catch(() => undefined)
+    const probe = await endpoints.probeImage(name, { sources, progress, ...request }).catch(() => undefined)
     if (probe === undefined) return { result: 'inconclusive' }
     if (isDecisive(probe) || client.hasResponded(registry)) evidence.addReached(registry)
     onResult(registry, probe)

@@ -84,6 +84,11 @@ export class Grants {
     return this.#holding(manifestKey(image)).length > 0
   }
 
+  /** The wall clock time of this node's oldest name for the image. Infinite if it is unknown. */
+  heldSinceMs(image: BlobName): number {
+    return Math.min(...this.#holding(manifestKey(image)).map(({ stored }) => stored.updatedMs ?? -Infinity))
+  }
+
   /** Whether the image is on its way to becoming an import. Its content may be copied, but it has no grant. */
   isStaged(image: BlobName): boolean {
     return this.#holding(manifestKey(image)).some(({ provenance }) => provenance === 'staged')

@@ -10,6 +10,7 @@ import type { Evidence } from './evidence.ts'
 import type { Grants } from './grants.ts'
 import type { OpenImages } from './open-images.ts'
 import { imageAccess } from './rules/image-access.ts'
+import { briefPauseMs } from './rules/latest-response.ts'
 import { isProvisional, isServedByEndpoint } from './rules/verdict-basis.ts'
 import { type AccessVerdict, byDigest, type HeldImage, manifestKey, preferredName } from './verdict.ts'
 
@@ -23,6 +24,8 @@ const maxOutagePauseMs = 60_000
 const maxRateLimitPauseMs = 960_000
 /** A refusal is renewed at this age, because an image can become public without being pulled again. */
 const maxVerdictAgeMs = 86_400_000
+/** A brief refusal or rate limit must not hide that a build is public, so its leader repeats the request while the build is this new. */
+const newBuildMs = 180_000
 const maxTracked = 8_192
 
 export interface HeldImagesOptions {
@@ -31,7 +34,9 @@ export interface HeldImagesOptions {
   readonly evidence: Evidence
   readonly grants: Grants
   readonly settings: () => AccessSettings
-  readonly catalog: Pick<CatalogService, 'hasLocal' | 'localRepositories'>
+  readonly catalog: Pick<CatalogService, 'hasLocal' | 'localRepositories' | 'builds'>
+  /** The number of live holders that precede this node. */
+  readonly rankOf: (image: HeldImage) => number
   readonly clock: Clock
 }
 
@@ -123,7 +128,7 @@ export class HeldImages {
       const twin = checked.get(image.digest)
       if (twin?.repository === image.repository && twin.registry === image.registry) continue
       checked.set(image.digest, image)
-      if (this.#lacksVerdict(image) || grants.awaitsPeers(image)) pending.add(image.repository)
+      if (this.#needsProbe(image) || grants.awaitsPeers(image)) pending.add(image.repository)
     }
     const open = held.filter(({ repository }) => pending.has(repository))
     this.#extendRefusals(open)
@@ -138,7 +143,7 @@ export class HeldImages {
     const { catalog, grants, settings } = this.#options
     const { registry, repository, digest } = image
     if (
-      !((this.#lacksVerdict(image) && !this.#isPaused(registry)) || grants.awaitsPeers(image)) ||
+      !((this.#needsProbe(image) && !this.#isPaused(registry)) || grants.awaitsPeers(image)) ||
       imageAccess(settings(), image).isOpen ||
       this.#isPaused(manifestKey(image))
     )
@@ -148,6 +153,26 @@ export class HeldImages {
     return (
       catalog.hasLocal(registry, digest) && catalog.localRepositories(registry, digest).includes(repository)
     )
+  }
+
+  #needsProbe(image: HeldImage): boolean {
+    if (this.#lacksVerdict(image)) return true
+    const { catalog, evidence, grants, clock } = this.#options
+    const verdict = evidence.verdict(byDigest(image, image.digest))
+    if (verdict?.isPublic !== false || verdict.source === undefined) return false
+    if (clock.wallMs() - verdict.atMs < briefPauseMs || !this.#leadsNewBuild(image)) return false
+    // Repeated refusals can get a cluster's address banned, so only a repository with a public build is worth them.
+    return catalog
+      .builds(image.registry, image.repository)
+      .some((digest) => grants.of(byDigest(image, digest)).wasServed)
+  }
+
+  /** Whether this node is the leader for a new build that has no grant. */
+  #leadsNewBuild(image: HeldImage): boolean {
+    const { grants, settings, rankOf, clock } = this.#options
+    if (settings().mode === 'list' || Math.abs(clock.wallMs() - grants.heldSinceMs(image)) >= newBuildMs)
+      return false
+    return !Object.values(grants.of(image)).some(Boolean) && rankOf(image) === 0
   }
 
   #lacksVerdict(image: HeldImage): boolean {
@@ -169,16 +194,18 @@ export class HeldImages {
     const known = evidence.verdictOfImage(image)
     const isUrgent = known?.isVerified === false && known.source === undefined
     const mayWait = hasLeader && !this.#attemptedMs.has(key) && !isUrgent
-    const needsProbe = this.#lacksVerdict(image) && !mayWait && !this.#isPaused(image.registry)
-    const probe = needsProbe ? await images.verify(image) : undefined
+    const isNew = this.#leadsNewBuild(image)
+    const needsProbe = this.#needsProbe(image) && !mayWait && !this.#isPaused(image.registry)
+    const probe = needsProbe ? await images.verify(image, isNew) : undefined
     if (probe !== undefined && isDecisive(probe)) this.#paused.delete(image.registry)
-    if (!this.#lacksVerdict(image) && !grants.awaitsPeers(image)) {
+    if (!this.#needsProbe(image) && !grants.awaitsPeers(image)) {
       this.#paused.delete(key)
       return void this.#attemptedMs.delete(key)
     }
     this.#attemptedMs.set(key, clock.monotonicMs())
-    if (this.#lacksVerdict(image) && this.#isPaused(image.registry)) this.#pause(key, maxOutagePauseMs)
+    if (this.#needsProbe(image) && this.#isPaused(image.registry)) this.#pause(key, maxOutagePauseMs)
     else if (probe === undefined || isDecisive(probe)) this.#pause(key, maxVerdictAgeMs)
+    else if (isNew) this.#pause(image.registry, briefPauseMs)
     else this.#pause(image.registry, probe.cause === 'rate-limit' ? maxRateLimitPauseMs : maxOutagePauseMs)
   }
 

@@ -1,5 +1,6 @@
 import { type PodFacts, userIdOf } from '../../base/core/pods.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { limitExpiryMs } from '../../base/core/rate-limit.ts'
 import { LimitedUsers } from './limited-users.ts'
 import { reportsRateLimit } from './rules/pull-errors.ts'
 import { hasFailedPull, type PulledName } from './rules/pulling-pods.ts'
@@ -22,7 +23,7 @@ export class LimitedPulls {
 
   constructor(options: LimitedPullsOptions) {
     this.#options = options
-    this.#reported = new LimitedUsers(options.clock)
+    this.#reported = new LimitedUsers(options.clock, limitExpiryMs)
   }
 
   /** Whether the registry limits Starling and each of these pods. Never rejects. */

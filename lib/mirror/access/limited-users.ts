@@ -1,6 +1,5 @@
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { limitExpiryMs } from '../../base/core/rate-limit.ts'
 
 const maxUsers = 4_096
 
@@ -8,9 +7,11 @@ const maxUsers = 4_096
 export class LimitedUsers<Fact> {
   readonly #known = createLru<string, { fact: Fact; atMs: number }>(maxUsers)
   readonly #clock: Clock
+  readonly #expiryMs: number
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, expiryMs: number) {
     this.#clock = clock
+    this.#expiryMs = expiryMs
   }
 
   add(registry: string, userId: string, fact: Fact): void {
@@ -19,6 +20,6 @@ export class LimitedUsers<Fact> {
 
   get(registry: string, userId: string): Fact | undefined {
     const known = this.#known.peek(`${registry} ${userId}`)
-    return known && this.#clock.monotonicMs() - known.atMs < limitExpiryMs ? known.fact : undefined
+    return known && this.#clock.monotonicMs() - known.atMs < this.#expiryMs ? known.fact : undefined
   }
 }

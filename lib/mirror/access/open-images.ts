@@ -178,8 +178,8 @@ export class OpenImages {
   }
 
   /** Queries the registry about a local image, and reports the registry if the image remains without a verdict. */
-  async verify(image: HeldImage): Promise<ImageProbe> {
-    const probe = await this.#probes.verify(image, { held: [image.digest], isPatient: true })
+  async verify(image: HeldImage, ignoresPause = false): Promise<ImageProbe> {
+    const probe = await this.#probes.verify(image, { held: [image.digest], isPatient: true, ignoresPause })
     const isAffected = probe.cause === 'obstructed' || this.accessOf(image).reason === 'unverified'
     if (probe.result === 'unknown' && isAffected) this.unverified.add(image, probe.problem)
     return probe

@@ -132,6 +132,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     evidence,
     images,
     grants,
+    rankOf,
   })
   async function classify(): Promise<void> {
     if (!usesEvidence()) return

@@ -187,7 +187,7 @@ function* lateProof(
     // If a registry has never responded to Starling, only containerd may have a route to it, and may just have been refused. A probe
     // tells that from an air gap.
     if (!(yield* askClosed('hasNeverResponded')) || (yield* askClosed('failsForContainerd')))
-      return 'confirmed'
+      return isWaiting && (yield* mayAcceptNextSecret(pull)) ? 'untried' : 'confirmed'
   }
   if (!isWaiting) return undefined
   // Each failure must count, also before the limit is known.
@@ -198,6 +198,12 @@ function* lateProof(
   if (!wasPublic && !(yield* askClosed('areLimited'))) return undefined
   if (!hasTriedAll) return 'untried'
   return wasPublic ? 'refused' : 'limited'
+}
+
+/** Rule 1: a registry that fails only for Starling may have refused one secret, and serve a newer build to the pod's next one. */
+function* mayAcceptNextSecret({ awaitsCredentials }: ClosedPull): Closed<boolean> {
+  if (!awaitsCredentials || !(yield* askClosed('clients')).haveSeveralSecrets) return false
+  return (yield* askClosed('respondsToContainerd')) && !(yield* askClosed('hasTriedAll', false))
 }
 
 function* mayServe({ audience, listsPods }: ClosedPull, digest: Digest, proof: OutageProof): Closed<boolean> {

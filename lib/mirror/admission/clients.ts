@@ -33,6 +33,7 @@ export function clientsOf({ waiting, isRefresh }: Pullers, name: PulledName): Cl
     waiting: waiting.map(podName),
     namespaces: [...new Set(waiting.map(({ namespace }) => namespace))],
     isRefresh: isRefresh === true,
+    haveSeveralSecrets: waiting.some(({ pullSecrets }) => pullSecrets.length > 1),
     haveAllFailed: haveAllFailed(waiting, name),
   }
 }

@@ -42,7 +42,7 @@ export interface OpenFacts {
   lastPull(): LastPull
   /** The result of Starling's own request for the tag. */
   check(): TagCheck
-  /** The check of this attempt's first entry, even if that was late. */
+  /** The check of this attempt's first entry, even if that was late. A check that has found a rate limit is repeated. */
   firstCheck(): TagCheck
   /** Like `check`, but containerd probes a host whose certificate Starling rejects. Undefined if that has no result in time. */
   recheck(): TagCheck | undefined
@@ -123,6 +123,8 @@ export interface Clients {
   readonly namespaces: string[]
   /** No pod waits, and `waiting` has the running pods whose kubelet repeats the pull. */
   readonly isRefresh: boolean
+  /** One of them has more than one pull secret. */
+  readonly haveSeveralSecrets: boolean
   /** The pull has already failed for each of them. */
   readonly haveAllFailed: boolean
 }
@@ -164,6 +166,8 @@ export interface ClosedFacts {
   hasNeverResponded(): boolean
   /** Whether containerd fails at every host without any credentials. Undefined if it cannot be probed. */
   failsForContainerd(): boolean | undefined
+  /** Whether the same probe promptly gets a response. */
+  respondsToContainerd(): boolean
   /** See `PullAttempts.hasTriedAll`. */
   hasTriedAll(endsAtPage: boolean): boolean
   /** See `LimitedPulls.areLimited`. */

@@ -3,7 +3,7 @@ import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
 import type { ListPods, PodSandbox } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
-import { within } from '../../base/system/within.ts'
+import { upTo, within } from '../../base/system/within.ts'
 import type { LimitedPulls } from '../access/limited-pulls.ts'
 import type { OpenImages } from '../access/open-images.ts'
 import type { ImageAccess } from '../access/rules/image-access.ts'
@@ -15,6 +15,9 @@ import { admit } from './admit.ts'
 import { clientsOf, type Pullers, podName, pullersAmong, usersAmong } from './clients.ts'
 import type { BuildStanding, ClosedFacts, ClosedPull, OutageDecision, RepositoryBuild } from './facts.ts'
 import { assume, type FactSources, gather } from './questions.ts'
+
+/** In an outage, a pod with several secrets waits at most this long for a probe. */
+const promptMs = 1_000
 
 export interface UseRecords {
   /** Whether this user, or by default any, has run a build. */
@@ -102,13 +105,20 @@ export class OutageFacts {
       clusterBuild: () => digest,
       ownBuilds: () => [],
       standing: () => standing,
-      clients: () => ({ waiting: ['any'], namespaces: [], isRefresh: false, haveAllFailed: false }),
+      clients: () => ({
+        waiting: ['any'],
+        namespaces: [],
+        isRefresh: false,
+        haveSeveralSecrets: false,
+        haveAllFailed: false,
+      }),
       users: () => [{ pod: 'any', waiter: 'any', ran: [build], wanted: [build], newest: build }],
       silence: () => undefined,
       podsWithoutServerError: () => undefined,
       isDown: () => true,
       hasNeverResponded: () => hasNeverResponded(registry),
       failsForContainerd: () => true,
+      respondsToContainerd: () => false,
       hasTriedAll: () => true,
       areLimited: () => false,
     }
@@ -184,6 +194,7 @@ export class OutageFacts {
       isDown: (digest) => silence.isDown(imageOf(digest), isPull),
       hasNeverResponded: () => options.hasNeverResponded(name.registry),
       failsForContainerd: () => options.failsForContainerd(name),
+      respondsToContainerd: async () => (await upTo(promptMs, options.failsForContainerd(name))) === false,
       hasTriedAll: () => options.hasTriedAll(name),
       areLimited: async () => options.limits.areLimited((await pullers()).waiting, name),
     }

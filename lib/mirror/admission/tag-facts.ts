@@ -161,7 +161,10 @@ export class TagFacts {
       publicBy: async () => this.#publicBy(name, (await choose()).digest),
       lastPull: () => this.#lastPull(name, entry, check()),
       check,
-      firstCheck: () => pulls.last(name)?.check ?? startCheck(),
+      firstCheck() {
+        const first = pulls.last(name)?.check
+        return first !== undefined && (first.limit === undefined || 'isLate' in first) ? first : startCheck()
+      },
       recheck: () => recheck && upTo(tagCheckMs, recheck(name)),
       hasPage: (result) => hasPage?.(name.registry, result) === true,
       hasTimedOut: () => attempts?.hasTimedOut(pulled) === true,
@@ -195,7 +198,11 @@ export class TagFacts {
       return check(name, isPassive ? {} : { pull: { hasSecondEntry: entry === 'first' } })
     const first = pulls.last(name)?.check
     // A registry that was late may have refused containerd since.
-    return first === undefined || 'isLate' in first ? check(name, {}) : first
+    if (first === undefined || 'isLate' in first) return check(name, {})
+    if (first.limit === undefined) return first
+    // The first check may have been paused, and another fault may have replaced the limit. A success explains no failure.
+    const next = await check(name, { followsPull: true })
+    return next.state === 'served' || next.limit !== undefined ? first : next
   }
 
   /** Each failed download counts for one retry, because the next pod may have credentials with a quota of their own. */

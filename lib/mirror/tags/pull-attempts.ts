@@ -2,6 +2,7 @@ import { silenceTiming } from '../../adapters/upstream/endpoint-state.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
 import { type ListPods, type PodFacts, type RunningContainer, userIdOf } from '../../base/core/pods.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { limitDoubtMs } from '../../base/core/rate-limit.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import { TimeoutError, within } from '../../base/system/within.ts'
@@ -63,14 +64,14 @@ const secretsOf = (pod: PodFacts) => (pod.pullSecrets.length > 0 ? userIdOf(pod)
 /** Feeds containerd's requests and the node's pods to the model in `rules/retries.ts`, which has one record for each image name. */
 export class PullAttempts {
   readonly #options: PullAttemptsOptions
-  /** The number of secrets that have been tried before a retry, by `secretsOf`. */
+  /** The number of secrets that have been tried before a retry, by `secretsOf`. Each limited pull renews its entry. */
   readonly #limited: LimitedUsers<number>
   /** After a list of the pods has timed out, another request would delay each further secret by the same time. */
   #nextListingMs = Number.NEGATIVE_INFINITY
 
   constructor(options: PullAttemptsOptions) {
     this.#options = options
-    this.#limited = new LimitedUsers(options.clock)
+    this.#limited = new LimitedUsers(options.clock, limitDoubtMs)
   }
 
   /** Records a request that resolves a name, around the lookup that responds to it. */

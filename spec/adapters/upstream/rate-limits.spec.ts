@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it, type TestContext } from 'node:test'
 import { recheckMs } from '../../../lib/adapters/upstream/rate-limits.ts'
-import { limitExpiryMs } from '../../../lib/base/core/rate-limit.ts'
+import { limitDoubtMs, limitExpiryMs } from '../../../lib/base/core/rate-limit.ts'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import { eventually } from '../../support/eventually.ts'
 import { digest, forPull, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
@@ -269,6 +269,17 @@ describe('during a rate limit', () => {
       advance(1_000)
       assert.equal(await client.checkOutage(image, 'usual'), expected)
     })
+
+  it('the check of a failed pull is paused until nothing has met the limit for a minute', async (t) => {
+    const statuses: Statuses = { HEAD: 429 }
+    const { check, advance } = await setUpRegistry(t, statuses, '120')
+    await check()
+    statuses.HEAD = 404
+    advance(limitDoubtMs / 2)
+    assert.equal((await check({ followsPull: true })).state, 'down')
+    advance(limitDoubtMs / 2)
+    assert.equal((await check({ followsPull: true })).state, 'missing')
+  })
 
   it('the limit of one repository does not hide the refusal of another', async (t) => {
     const { client, check } = await setUpRegistry(t, { HEAD: 429 })

@@ -173,6 +173,7 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
       settings,
       catalog,
       clock,
+      rankOf,
     })
     held.storeChanged({
       type: 'snapshot',

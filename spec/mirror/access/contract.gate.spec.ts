@@ -1,4 +1,5 @@
 import { test } from 'node:test'
+import { recoverySamples } from './histories/contract/recovery-samples.ts'
 import {
   failureSamples,
   namespaceSample,
@@ -11,7 +12,8 @@ import {
 } from './histories/contract/samples.ts'
 import { assertRules, withPods } from './histories/contract/simulate.ts'
 
-for (const [title, steps] of Object.entries(podSamples)) test(title, () => assertRules(withPods(steps)))
+for (const [title, steps] of Object.entries({ ...podSamples, ...recoverySamples }))
+  test(title, () => assertRules(withPods(steps)))
 
 for (const [title, steps] of Object.entries({ ...samples, ...tagSamples, ...failureSamples }))
   test(`a cluster keeps the contract ${title}`, () => assertRules({ seed: 0, steps, checksPerStep: 3 }))

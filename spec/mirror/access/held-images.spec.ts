@@ -49,6 +49,16 @@ describe('background classification of held images', () => {
     assert.equal(world.state.requests.length, 9)
   })
 
+  it('sends a rate-limiting registry only a few more requests for new builds', async () => {
+    await using world = await startWorld(429)
+    const holds = Array.from({ length: 50 }, (_, index) => `app-${index}:1`)
+    const { held } = await world.start({ holds })
+    const images = holds.map((image) => ({ ...storeImage(image), updatedMs: 0 }))
+    held.storeChanged({ type: 'snapshot', images, blobs: [] })
+    await world.run(3_600_000)
+    assert.equal(world.state.requests.length, 15)
+  })
+
   it('classifies the other images if one keeps failing', async () => {
     await using world = await startWorld((image) => (image === 'b:1' ? 500 : 200))
     const { isPublic } = await world.start({ holds: ['a:1', 'b:1'] })

@@ -106,8 +106,9 @@ separates('the pause of anonymous requests after a refusal', ofRepository, ({ no
     await new HeldImages({
       ...node,
       images: {} as OpenImages,
+      rankOf: () => 0,
       endpoints: { reviewAll: async () => {} },
-      catalog: { hasLocal: () => false, localRepositories: () => [] },
+      catalog: { hasLocal: () => false, localRepositories: () => [], builds: () => [] },
     }).step()
     return node.evidence.verdict(manifestOf(next))
   },

@@ -159,7 +159,7 @@ separates('a running check of a withdrawn image', ofManifest, ({ node }) => [
 ])
 
 separates("a rate limit on a user's secrets", ['registry', 'reference'], ({ node }) => {
-  const users = new LimitedUsers(node.clock)
+  const users = new LimitedUsers(node.clock, 60_000)
   users.add(image.registry, image.reference, true)
   return [({ registry, reference }) => users.get(registry, reference) === true]
 })

@@ -40,6 +40,11 @@ function decide(known: object) {
 
 const up = { isDown: false }
 const neverResponded = { hasNeverResponded: true, failsForContainerd: true }
+const hasNextSecret = {
+  clients: { waiting: ['shop/api'], haveSeveralSecrets: true },
+  respondsToContainerd: true,
+  hasTriedAll: false,
+}
 const wasPublic = { ...up, ...standing('private', { withdrawal: 'refused' }) }
 
 for (const audience of ['namespaces', 'all'])
@@ -48,6 +53,11 @@ for (const audience of ['namespaces', 'all'])
     for (const [known, expected] of [
       [{}, 'confirmed'],
       [up, 'unproven'],
+      [hasNextSecret, 'untried'],
+      [{ ...hasNextSecret, hasTriedAll: true }, 'confirmed'],
+      [{ ...hasNextSecret, respondsToContainerd: false }, 'confirmed'],
+      [{ ...hasNextSecret, awaitsCredentials: false }, 'confirmed'],
+      [{ respondsToContainerd: true, hasTriedAll: false }, 'confirmed'],
       [{ anyBuild: undefined }, 'no-pod'],
       [{ entry: undefined }, 'no-pod'],
       [{ entry: undefined, hasNoEndpoint: true, ...up }, 'no-endpoint'],

@@ -33,7 +33,7 @@ describe('under a rate limit', () => {
         [undefined, 'cluster'],
       )
       assert.deepEqual(
-        [await pull(60_000, 'b', false), await pull(301_000, 'b', false)],
+        [await pull(59_000, 'b', false), await pull(60_000, 'b', false)],
         ['cluster', undefined],
       )
     })
@@ -44,12 +44,12 @@ describe('under a rate limit', () => {
     assert.deepEqual([await attempt(false), await attempt(true)], [undefined, 'registry'])
   })
 
-  it('only the first pod with a set of secrets waits, until five minutes pass without a limited pull', async () => {
+  it('only the first pod with a set of secrets waits, until a minute passes without a limited pull', async () => {
     const { state, start } = createNode(limited)
     const after = (pauseMs: number) => start({ atMs: state.nowMs + pauseMs, credentials: secrets(2) })
-    const results = [await after(0), await after(0), await after(290_000), await after(290_000)]
+    const results = [await after(0), await after(0), await after(55_000), await after(55_000)]
     assert.deepEqual(results.flat(), ['cluster 1', 'cluster 0', 'cluster 0', 'cluster 0'])
-    assert.deepEqual(await after(301_000), ['cluster 1'])
+    assert.deepEqual(await after(60_000), ['cluster 1'])
   })
 
   it('later pods still try each secret that the first pod has tried, without a back-off', async () => {
@@ -64,7 +64,7 @@ describe('under a rate limit', () => {
       }
       const [none, last] = [secrets(tried), secrets(tried - 1, true)]
       assert.deepEqual([await pull(false, none), await pull(true, none)], [undefined, 'cluster'])
-      for (const pauseMs of [0, 200_000, 200_000])
+      for (const pauseMs of [0, 40_000, 40_000])
         assert.deepEqual(
           [await pull(false, none, pauseMs), await pull(false, last, 0), await pull(false, last, 0)],
           ['cluster', 'registry', 'registry'],

@@ -23,8 +23,8 @@ interface Copy extends Build {
   readonly node: number
   /** The registry itself serves it anonymously, and neither an import nor other endpoints have interfered since its pull. */
   isProtected: boolean
-  /** The registry may have refused Starling's first request for it, so it counts as private. */
-  wasLocked: boolean
+  /** The faults that may have kept Starling from learning that it is public. */
+  readonly hiddenBy: Set<RegistryState>
 }
 
 /** The traces of faults, none of which may outlast a healthy minute. */
@@ -33,6 +33,8 @@ class Faults {
   readonly standings = new Map<string, readonly Standing[]>()
   /** Public builds that were pulled during a fault, so Starling may not know yet that they are public. */
   readonly unverified: Copy[] = []
+  /** The nodes that may have met a rate limit. */
+  readonly limited = new Set<number>()
 }
 
 export const isLoaded = (build: Outcome) => build === builds.hotfix || build === builds.preloaded
@@ -42,7 +44,9 @@ const sameBuild = (a: Build, b: Build) => a.repository === b.repository && a.bui
 const keyOf = ({ repository, build }: Build) => `${repository} ${build}`
 const userOf = (pull: Pull) => `${pull.namespace} ${secretsOf(pull).map(({ name }) => name)}`
 
-const limitSeconds = 300
+/** A new build is requested repeatedly for this long after its first pull. */
+const newMs = 180_000
+const hiding = new Set<RegistryState>(['locked', 'refusing', 'broken-tokens', 'limit', 'anonymous-limit'])
 const withdrawals: Partial<Record<RegistryState, Standing>> = {
   locked: 'refused',
   refusing: 'refused',
@@ -67,8 +71,8 @@ export class Facts {
   readonly #runs: (Build & { readonly user: string; readonly tag: string | undefined })[] = []
   #copies: Copy[] = []
   #faults = new Faults()
-  /** For each node, the healthy seconds after which it must have forgotten a rate limit. */
-  readonly #limitSeconds = [0, 0, 0]
+  /** By `keyOf`. */
+  readonly #firstPullMs = new Map<string, number>()
 
   /** @param wasRefused whether the registry's log shows that it has refused a build to Starling */
   constructor(installation: Installation, wasRefused: (build: Build) => boolean) {
@@ -148,12 +152,9 @@ export class Facts {
     return this.#tags.newestAmong(pull, [present, build]) === present
   }
 
-  /**
-   * Exception: a node knows of a rate limit for five minutes, because it pauses its own requests and so cannot see the end. Until then,
-   * it may take a new fault for the same limit, and notice a withdrawal or a new public build only with a later request.
-   */
+  /** Until a healthy minute has passed, a node that has met a rate limit may take a new fault for the same limit. */
   mayPause(node: number): boolean {
-    return (this.#limitSeconds[node] ?? 0) > 0
+    return this.#faults.limited.has(node)
   }
 
   /** The builds that any pod must get, whatever the registry responds. */
@@ -187,7 +188,7 @@ export class Facts {
 
   /** Call after judging a pull. */
   ended(pull: Pull): void {
-    if (pull.isBrieflyLimited) this.#limitSeconds[pull.node] = limitSeconds
+    if (pull.isBrieflyLimited) this.#faults.limited.add(pull.node)
   }
 
   /** A pull while Starling was stopped. */
@@ -202,16 +203,16 @@ export class Facts {
     if ('tag' in pull && (wasSeenByStarling || this.#tags.on(node, pull) !== build))
       this.#tags.set(node, pull, build, from)
     const isOwn = (one: Copy) => [node, keepers].includes(one.node) && sameBuild(one, { repository, build })
-    const wasLocked = this.state === 'locked' || this.#copies.some((one) => isOwn(one) && one.wasLocked)
-    const copy = { node, repository, build, isProtected: false, wasLocked }
+    const faults = this.#copies.filter(isOwn).flatMap((one) => [...one.hiddenBy])
+    const hiddenBy = hiding.intersection(new Set([...faults, pull.isBrieflyLimited ? 'limit' : this.state]))
+    const copy = { node, repository, build, isProtected: false, hiddenBy }
+    this.#firstPullMs.getOrInsert(keyOf(copy), Date.now())
     const wasProtected = this.#copies.some((one) => one.isProtected && sameBuild(one, copy))
     this.#copies.push(copy)
     const wasImported = this.#everImported.some((one) => one.repository === repository)
     if (this.endpoints !== 'registry' || wasImported || !isPublic(copy)) return
-    // Exception: a repository that becomes public is noticed when a node downloads its build, and otherwise within a day.
-    const isVisible = from === 'registry' && !wasLocked
-    copy.isProtected = wasProtected || (isVisible && this.state === 'up' && !pull.isBrieflyLimited)
-    if (isVisible) this.#faults.unverified.push(copy)
+    copy.isProtected = wasProtected || (from === 'registry' && this.state === 'up' && hiddenBy.size === 0)
+    if (from === 'registry') this.#faults.unverified.push(copy)
     this.#mayNotice(copy)
   }
 
@@ -265,21 +266,30 @@ export class Facts {
         return
       case 'registry':
         this.state = step.state
-        if (step.state === 'limit' || step.state === 'anonymous-limit') this.#limitSeconds.fill(limitSeconds)
+        if (step.state === 'limit' || step.state === 'anonymous-limit')
+          for (const node of [0, 1, 2]) this.#faults.limited.add(node)
         for (const copy of this.#copies) {
-          copy.wasLocked ||= !copy.isProtected && withdrawals[step.state] === 'refused'
+          if (!copy.isProtected && hiding.has(step.state)) copy.hiddenBy.add(step.state)
           this.#mayNotice(copy)
         }
         return
       case 'recover':
         this.state = 'up'
-        for (const build of this.#faults.unverified.filter(
-          (one) => !one.wasLocked && !this.mayPause(one.node),
-        ))
+        for (const build of this.#faults.unverified.filter((one) => this.#isRequestedAgain(one)))
           for (const copy of this.#copies) copy.isProtected ||= sameBuild(copy, build)
         this.#faults = new Faults()
-        for (const [node, seconds] of this.#limitSeconds.entries()) this.#limitSeconds[node] = seconds - 60
     }
+  }
+
+  /**
+   * Exception: Starling spares a registry that limits or refuses it. It promptly requests a build again only while that is new, and after
+   * a refusal only if its repository has a public build. Otherwise the next pull that the registry serves, or a later check, finds it public.
+   */
+  #isRequestedAgain({ hiddenBy, ...build }: Copy): boolean {
+    if (hiddenBy.size === 0) return true
+    if (Date.now() - (this.#firstPullMs.get(keyOf(build)) ?? 0) >= newMs) return false
+    const wasRefused = hiddenBy.values().some((state) => withdrawals[state] === 'refused')
+    return !wasRefused || this.#copies.some((one) => one.isProtected && one.repository === build.repository)
   }
 
   #currentImports(): Build[] {

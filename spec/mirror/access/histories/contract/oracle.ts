@@ -122,6 +122,12 @@ export function allowedOutcomes(pull: Pull, { control, resolved }: Observed, fac
   if (control !== undefined && pull.isBrieflyLimited && !isPatient) return [control, ...orCluster()]
   // Exception: revoked secrets work during a declared outage, so the kubelet may never try the pod's next one.
   if (control !== undefined && facts.isDeclared && pull.hasStaleSecret) return [control, ...orCluster()]
+  // Exception: if a registry fails only for Starling, a public build is served after the first refused secret. Otherwise every pull in an
+  // outage would wait for a list of the pods or a probe.
+  if (control !== undefined && facts.state === 'hiccup' && pull.hasStaleSecret) {
+    const build = facts.newest(pull)
+    if (build !== undefined && facts.standings({ ...pull, build }).includes('public')) return [control, build]
+  }
   if (control !== undefined) return [control]
   return resolved === undefined ? fromCluster(pull, facts) : afterResolution(pull, resolved, facts)
 }

@@ -1,6 +1,6 @@
 import { builds, type Pull, type RegistryState, type Step, type Tag } from './steps.ts'
 
-const web = { repository: 'open/web', tag: 'latest' } as const
+export const web = { repository: 'open/web', tag: 'latest' } as const
 const shop = { repository: 'team/shop', tag: 'v1' } as const
 const pullPrivate: readonly Step[] = [
   { type: 'push', ...shop, build: 0 },
@@ -47,10 +47,10 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
   ],
 }
 
-const push = (name: Tag, build: number): Step => ({ type: 'push', ...name, build })
+export const push = (name: Tag, build: number): Step => ({ type: 'push', ...name, build })
 const pull = (name: Tag, node: number, hasCredentials = false) =>
   ({ type: 'pull', ...name, node, hasCredentials }) as const
-const registry = (state: RegistryState): Step => ({ type: 'registry', state })
+export const registry = (state: RegistryState): Step => ({ type: 'registry', state })
 const heldWeb = [push(web, 0), pull(web, 0)]
 
 /** Outages in which version 0.8.0 failed, and which need no second entry in hosts.toml. */
@@ -138,7 +138,7 @@ export const tagSamples: Readonly<Record<string, readonly Step[]>> = {
   ],
 }
 
-const missing = { tag: 'typo' }
+export const missing = { tag: 'typo' }
 
 /** Registries that fail in other ways than a closed port. Version 0.9.0 broke the contract in each. */
 export const failureSamples: Readonly<Record<string, readonly Step[]>> = {
@@ -188,12 +188,12 @@ export const namespaceSample: readonly Step[] = [
   ]),
 ]
 
-const podOf = (namespace: string, name: Tag, node: number, more: Partial<Pull> = {}) =>
+export const podOf = (namespace: string, name: Tag, node: number, more: Partial<Pull> = {}) =>
   ({ ...pull(name, node, namespace !== 'guest'), namespace, ...more }) as Step
-const recover: Step = { type: 'recover' }
+export const recover: Step = { type: 'recover' }
 const declare = (isDown: boolean): Step => ({ type: 'declare', isDown })
 const runsShop = [push(shop, 0), podOf('shop', shop, 0)]
-const runsWeb = [push(web, 0), podOf('shop', web, 0)]
+export const runsWeb = [push(web, 0), podOf('shop', web, 0)]
 const everyPod = (name: Tag, node = 1) => ['guest', 'shop'].map((namespace) => podOf(namespace, name, node))
 
 const withdrawnBeforeOutage = (state: RegistryState): Step[] => [
@@ -259,6 +259,15 @@ export const podSamples: Readonly<Record<string, readonly Step[]>> = {
     podOf('guest', web, 2, { policy: 'IfNotPresent' }),
     ...everyPod(web),
     ...everyPod(shop),
+  ],
+  "a pod's second secret gets the new private build while the registry fails only for Starling": [
+    push(shop, 0),
+    podOf('shop', shop, 0, { hasStaleSecret: true }),
+    push(shop, 1),
+    registry('hiccup'),
+    podOf('shop', shop, 1, { hasStaleSecret: true }),
+    registry('failing'),
+    podOf('shop', shop, 2, { hasStaleSecret: true }),
   ],
   'a deleted public tag that was refused for a while starts after a healthy minute': [
     ...runsWeb,
