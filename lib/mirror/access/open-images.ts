@@ -45,7 +45,7 @@ export class OpenImages {
     this.#options = options
     this.peers = new SharedEvidence(options)
     this.unverified = new UnverifiedRegistries(options.clock, options.evidence)
-    this.witnesses = new OutageWitnesses(options.client, this.peers, options.clock)
+    this.witnesses = new OutageWitnesses(options.client, this.peers)
     this.#probes = new AccessProbes({
       ...options,
       onResult: (registry, { result }) => {

@@ -1,7 +1,5 @@
 import type { OutageCheck, OutageCheckMode } from '../../adapters/upstream/outage-check.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
-import { createLru } from '../../base/core/lru.ts'
-import type { Clock } from '../../base/core/ports.ts'
 import { upTo } from '../../base/system/within.ts'
 import type { EvidenceReport } from './messages.ts'
 import {
@@ -16,13 +14,9 @@ import { type HeldImage, keyOf, type ManifestName } from './verdict.ts'
 
 const maxChecks = 256
 const ownHeadStartMs = 500
-/** The peers' reports about a registry count for this long after the query has begun. */
-const sharedMs = 2_000
 
 /** One query of the peers about a registry. It names the image of its first caller. */
 interface Hearing {
-  readonly startedMs: number
-  isRunning: boolean
   /** It grows until `recipients` resolves. */
   readonly reports: WitnessReport[]
   readonly recipients: Promise<number>
@@ -30,17 +24,15 @@ interface Hearing {
 
 /**
  * Establishes that a registry fails for other nodes too. A missing report is no proof of that. All images of a registry share
- * the peers' reports. Each has its own check on this node, because a registry may fail for only one repository.
+ * a running query of the peers. Each has its own check on this node, because a registry may fail for only one repository.
  */
 export class OutageWitnesses {
   readonly #client: Pick<RegistryClient, 'checkOutage'>
   readonly #peers: SharedEvidence
   readonly #running = new Map<string, Promise<OutageCheck>>()
-  readonly #hearings = createLru<string, Hearing>(maxChecks)
-  readonly #clock: Clock
+  readonly #hearings = new Map<string, Hearing>()
 
-  constructor(client: Pick<RegistryClient, 'checkOutage'>, peers: SharedEvidence, clock: Clock) {
-    this.#clock = clock
+  constructor(client: Pick<RegistryClient, 'checkOutage'>, peers: SharedEvidence) {
     this.#client = client
     this.#peers = peers
   }
@@ -84,19 +76,15 @@ export class OutageWitnesses {
     return { own, reports: hearing.reports, isAlone: recipients === 0 }
   }
 
+  /** Reports end with their query. After a recovery, an earlier one would select an old build for a node that only lacks a route. */
   #hearingOf(image: HeldImage): Hearing {
-    const [known, startedMs] = [this.#hearings.get(image.registry), this.#clock.monotonicMs()]
-    // A peer that does not know the first caller's image reports nothing, but it may know the next one.
-    if (known?.isRunning || (known?.reports.length && startedMs - known.startedMs < sharedMs)) return known
-    const reports: WitnessReport[] = []
-    const recipients = this.#peers
-      .learn(image, 'cluster', 'recheck', (report) => reports.push(...viewIn(report)))
-      .finally(() => {
-        hearing.isRunning = false
-      })
-    const hearing = { startedMs, isRunning: true, reports, recipients }
-    this.#hearings.set(image.registry, hearing)
-    return hearing
+    return this.#hearings.getOrInsertComputed(image.registry, () => {
+      const reports: WitnessReport[] = []
+      const asking = this.#peers.learn(image, 'cluster', 'recheck', (report) =>
+        reports.push(...viewIn(report)),
+      )
+      return { reports, recipients: asking.finally(() => this.#hearings.delete(image.registry)) }
+    })
   }
 }
 

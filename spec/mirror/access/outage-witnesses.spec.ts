@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { OutageCheck } from '../../../lib/adapters/upstream/outage-check.ts'
-import { systemClock } from '../../../lib/base/system/clock.ts'
 import { decodeReport, encodeReport } from '../../../lib/mirror/access/messages.ts'
 import { OutageWitnesses } from '../../../lib/mirror/access/outage-witnesses.ts'
 import { failsForAll } from '../../../lib/mirror/access/rules/witness-reports.ts'
@@ -30,11 +29,9 @@ function setUp(own: OutageCheck, viewsOf: (asked: HeldImage) => readonly (keyof 
     counts.checks++
     return own
   }
-  const clock = { nowMs: 0, monotonicMs: () => clock.nowMs, wallMs: () => 0 }
   return {
     counts,
-    clock,
-    witnesses: new OutageWitnesses({ checkOutage }, { learn } as SharedEvidence, clock),
+    witnesses: new OutageWitnesses({ checkOutage }, { learn } as SharedEvidence),
   }
 }
 
@@ -75,19 +72,13 @@ it("a late success of the node's own check overrules its peers' failures", () =>
   assert.equal(failsForAll({ own: 'up', reports: ['down'], isAlone: false }), undefined)
 })
 
-it("a registry's images share one query of the peers for two seconds, but each has its own check", async () => {
-  const { witnesses, counts, clock } = setUp('down', () => ['down'])
+it("a registry's images share a running query of the peers, but each has its own check", async () => {
+  const { witnesses, counts } = setUp('down', () => ['down'])
   const crowd = Array.from({ length: 100 }, (_, index) => ({ ...image, repository: `app-${index % 50}` }))
   const verdicts = await Promise.all(crowd.map((one) => witnesses.confirm(one, 60_000)))
   assert.deepEqual([new Set(verdicts), counts], [new Set(['down']), { checks: 50, queries: 1 }])
-  for (const [nowMs, queries] of [
-    [1_999, 1],
-    [2_000, 2],
-  ] as const) {
-    clock.nowMs = nowMs
-    await witnesses.confirm(image, 60_000)
-    assert.equal(counts.queries, queries)
-  }
+  await witnesses.confirm(image, 60_000)
+  assert.equal(counts.queries, 2)
 })
 
 it('a query that no peer could answer does not stand for the next image', async () => {
@@ -102,7 +93,7 @@ it('concurrent checks share a request only with those that wait equally long', a
     modes.push(mode)
     return mode === 'patient' ? 'up' : 'down'
   }
-  const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence, systemClock)
+  const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence)
   const checks = (['usual', 'patient', 'patient'] as const).map((mode) => witnesses.check(image, mode))
   assert.deepEqual(await Promise.all(checks), ['down', 'up', 'up'])
   assert.deepEqual(modes, ['usual', 'patient'])

@@ -15,26 +15,22 @@ import { isSame, ofManifest, ofRepository, ofTag, separates } from './separation
 
 const layer = fakeDigest('layer')
 
-separates('a running check for an outage', ofTag, ({ node }) => [
+separates('a running check for an outage', ofTag, () => [
   async (name) => {
     const checkOutage = async (one: Partial<HeldImage>) => (isSame(one, ...ofTag) ? 'down' : 'up')
-    const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence, node.clock)
+    const witnesses = new OutageWitnesses({ checkOutage }, {} as SharedEvidence)
     return (await Promise.all([witnesses.check(image), witnesses.check(name)]))[1] === 'down'
   },
 ])
 
-separates("the peers' running reports of an outage", ['registry'], ({ node }) => [
+separates("the peers' running reports of an outage", ['registry'], () => [
   async (name) => {
     const learn: SharedEvidence['learn'] = async (one, _audience, _purpose, onReport) => {
       const isRegistryDown = isSame(one, 'registry')
       onReport?.({ wasReached: true, isRegistryDown, isRegistryUp: !isRegistryDown })
       return 1
     }
-    const witnesses = new OutageWitnesses(
-      { checkOutage: async () => 'down' },
-      { learn } as SharedEvidence,
-      node.clock,
-    )
+    const witnesses = new OutageWitnesses({ checkOutage: async () => 'down' }, { learn } as SharedEvidence)
     return (await Promise.all([image, name].map((one) => witnesses.confirm(one, 60_000))))[1] === 'down'
   },
 ])
