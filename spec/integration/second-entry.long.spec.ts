@@ -94,10 +94,18 @@ describe('a new installation that mirrors "*", on three versions of containerd',
 
   it('serves a public image in the same pull, if the registry fails without requesting credentials', async () => {
     const id = await held('open/outage')
-    for (const status of [404, 429, 503]) {
+    for (const status of [404, 503]) {
       intercept = async () => status
       for (const node of lab.nodes) assert.equal(await pull(node, 'open/outage'), id, `${status}`)
     }
+  })
+
+  it('serves it under a rate limit on the retry, because the limit may be brief and the policy Always', async () => {
+    const id = await held('open/limited')
+    intercept = async () => 429
+    for (const node of lab.nodes) assert.match(await pull(node, 'open/limited'), /: 429 Too Many Requests/)
+    await backOff()
+    for (const node of lab.nodes) assert.equal(await pull(node, 'open/limited'), id)
   })
 
   it("leaves a refused pull to the pod's next secret, and serves no build that the registry refuses", async () => {
@@ -130,8 +138,9 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     await held('open/storage')
     const current = await push('open/storage', 'new')
     intercept = async (path) => (path.includes('/blobs/') ? 503 : undefined)
-    // Containerd reports the first host's error, which is the mirror's 404 for the new build's configuration or layer.
-    const lacksNewBuild = /failed to copy: .* could not fetch content descriptor .*: not found$/
+    // Containerd reports the mirror's error for the new build's blob: a 404, or the cause once Starling has found it.
+    const lacksNewBuild =
+      /failed to copy: .*(content descriptor .*: not found$|: 424 .* does not serve a layer)/
     assert.match(await pull(second, 'open/storage'), lacksNewBuild)
     assert.ok(await reports(second, 'PULL_FAILING', 'open/storage'))
     await backOff()
