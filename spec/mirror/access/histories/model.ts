@@ -244,7 +244,8 @@ export class Model {
   setState(state: RegistryState): void {
     this.state = state
     // A node may notice the registry's refusal at any time.
-    if (state === 'locked') for (const one of this.held) if (one.grant === 'served') one.grant = undefined
+    if (state === 'locked' || state === 'refusing')
+      for (const one of this.held) if (one.grant === 'served') one.grant = undefined
     // A holder may probe an image, or adopt a peer's result, at any time.
     for (const one of this.held.filter(({ image }) => this.#isPublic(image)))
       one.mayHaveGrant ||=
