@@ -100,11 +100,16 @@ describe('private images', { skip: skipLab }, () => {
           guarded.forget()
           await pull(node, names[0] ?? '', secret)
           assert.deepEqual(await wrongBlobs(node.containerd, image), [])
-          assert.deepEqual(guarded.requests(), question, 'the registry sees the question and gives no byte')
+          const download = question.map((request) => request.replace('HEAD', 'GET'))
+          assert.deepEqual(
+            guarded.requests(),
+            [...question, ...download],
+            'the registry serves only the manifest',
+          )
           const seen = recorder?.requests() ?? []
           assert.deepEqual(
             seen.map(({ method, status }) => `${method} ${status}`),
-            Array.from(image.blobs, () => 'GET 200'),
+            ['GET 404', 'GET 200', 'GET 200'],
           )
           assert.deepEqual(new Set(seen.map(({ authorization }) => authorization)), new Set([undefined]))
           await isRefused(node, names)

@@ -146,7 +146,8 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     blocked.set({ admits: 'none', refusal: 451 })
     deleted.set({ admits: 'none', refusal: 404 })
     await restartAll(async () => {
-      for (const node of nodes) {
+      // The host holds neither image, so it may have no verdict on disk.
+      for (const node of [world.first, world.second]) {
         const { dataDir } = parse(await readFile(node.starling.configFile, 'utf8'))
         const file = join(dataDir, 'public-images')
         const saved = JSON.parse(await readFile(file, 'utf8'))
