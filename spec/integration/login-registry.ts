@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { readFile } from 'node:fs/promises'
-import type { IncomingMessage } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
@@ -21,6 +21,10 @@ export interface RepositoryRules {
   readonly admits: 'anyone' | 'valid' | 'none'
   /** The status for a client that has passed the login, but is not admitted. */
   readonly refusal: number
+  /** As at Gitea, that refusal is plain text, and has no header of a registry. */
+  readonly refusesInText?: boolean
+  /** The digests of the manifests that Harbor blocks with 412. */
+  readonly blocks?: readonly string[]
   /** Replaces the response to an admitted client's GET of a manifest, unless it has the valid secret. */
   readonly quota?: number
   readonly hasQuotaForAll?: boolean
@@ -49,6 +53,12 @@ async function loginOf(request: IncomingMessage): Promise<User> {
   return scheme === 'Bearer' ? (value as User) : userOf(atob(value))
 }
 
+function refuseInText(response: ServerResponse, status: number): void {
+  response.removeHeader('docker-distribution-api-version')
+  response.writeHead(status, { 'content-type': 'text/plain', 'www-authenticate': 'Basic realm="lab"' })
+  response.end('no access to this package')
+}
+
 /** A registry in which each repository has its own login and refusal. Below `/site`, it is a web site that responds 200 to any path. */
 export async function startLoginRegistry(
   tls: { readonly certFile: string; readonly keyFile: string },
@@ -70,12 +80,14 @@ export async function startLoginRegistry(
       return void response
         .writeHead(200, { 'content-type': 'text/html', 'content-length': 7 })
         .end('<html>\n')
-    const [, repository = '', kind, reference] =
+    const [, repository = '', kind, reference = ''] =
       /^\/v2\/(.+)\/(manifests|blobs|token)\/([^?]*)/.exec(url) ?? []
     const {
       scheme = 'Bearer',
       admits,
       refusal = 401,
+      refusesInText,
+      blocks,
       quota,
       hasQuotaForAll,
       limits,
@@ -102,7 +114,9 @@ export async function startLoginRegistry(
     if (headers.authorization === undefined && needsLogin) return fail(401)
     if (failsAt === 'content') return fail(503)
     if (limits === 'all' || [limits].flat().includes(user)) return fail(limitStatus)
-    if (admits !== 'anyone' && admits !== user) return fail(refusal)
+    if (admits !== 'anyone' && admits !== user)
+      return refusesInText ? refuseInText(response, refusal) : fail(refusal)
+    if (blocks?.includes(reference)) return fail(412)
     if (quota && (user !== 'valid' || hasQuotaForAll) && method === 'GET' && kind === 'manifests')
       return fail(quota)
     const blob = content.get(`${repository} ${reference}`)
@@ -124,13 +138,14 @@ export async function startLoginRegistry(
     ownRequests,
     downloads,
     sent,
-    /** Points the tag `1` to an image. */
-    push(repository: string, image: TestImage): void {
+    /** Points a tag to an image. */
+    push(repository: string, image: TestImage, tag = '1'): void {
       for (const [digest, blob] of image.blobs) {
         content.set(`${repository} ${digest}`, blob)
-        if (digest === image.root.digest) content.set(`${repository} 1`, blob)
+        if (digest === image.root.digest) content.set(`${repository} ${tag}`, blob)
       }
     },
+    deleteTag: (repository: string, tag: string) => void content.delete(`${repository} ${tag}`),
     [Symbol.dispose]: () => server.close().closeAllConnections(),
   }
 }

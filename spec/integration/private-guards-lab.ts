@@ -27,9 +27,11 @@ export interface PodSpec {
   readonly namespace: string
   /** The kubelet tries each in turn. A secret's name stays the same when its content changes. */
   readonly secrets?: Readonly<Record<string, PullSecret>>
+  readonly policy?: 'Always' | 'IfNotPresent'
 }
 
-export async function startGuardsLab(undo: AsyncDisposableStack) {
+/** @param env further variables for every node */
+export async function startGuardsLab(undo: AsyncDisposableStack, env: Readonly<Record<string, string>> = {}) {
   const { apis, options } = await startPodApis(undo, 2)
   const network = options.network as NonNullable<typeof options.network>
   const isPod = (index: number) => index < apis.length
@@ -43,7 +45,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack) {
       commandFor: (index, file, args) =>
         isPod(index) ? network.commandFor(index, file, args) : [file, ...args],
     },
-    envOf: (index) => (isPod(index) ? options.envOf?.(index) : undefined),
+    envOf: (index) => ({ ...env, ...(isPod(index) && options.envOf?.(index)) }),
     configure: (config, { index }) => ({
       ...config,
       ...managedHosts,
@@ -73,13 +75,13 @@ export async function startGuardsLab(undo: AsyncDisposableStack) {
   function schedule(
     node: LabNode,
     image: string,
-    { namespace, secrets: own = { pull: secrets.valid } }: PodSpec,
+    { namespace, secrets: own = { pull: secrets.valid }, policy }: PodSpec,
   ) {
     const [name, index] = [`pod-${++pods}`, lab.nodes.indexOf(node)]
     const pod = {
       metadata: { namespace, name, uid: name },
       spec: {
-        containers: [{ name: 'main', image }],
+        containers: [{ name: 'main', image, imagePullPolicy: policy }],
         imagePullSecrets: Object.keys(own).map((secret) => ({ name: secret })),
       },
       status: { phase: 'Pending' } as object,
@@ -92,20 +94,24 @@ export async function startGuardsLab(undo: AsyncDisposableStack) {
       await startContainer(index, { namespace, name }, image)
       report('Running', { running: {} })
     }
+    /** Returns the ID of the image with which the pod has started, or `failed`. */
+    async function attempt(): Promise<string> {
+      const errors = []
+      const logins = Object.values(own)
+      for (const secret of logins.length > 0 ? logins : [undefined]) {
+        const result = await pull(node, image, secret)
+        if (isPulled(result)) return run().then(() => result)
+        errors.push(result)
+      }
+      report('Pending', { waiting: { reason: 'ErrImagePull', message: errors.join(', ') } })
+      return 'failed'
+    }
     return {
       run,
+      attempt,
       status: () => JSON.stringify(pod.status),
       /** Returns whether the pod has started. */
-      async start(): Promise<boolean> {
-        const errors = []
-        for (const secret of Object.values(own)) {
-          const result = await pull(node, image, secret)
-          if (isPulled(result)) return run().then(() => true)
-          errors.push(result)
-        }
-        report('Pending', { waiting: { reason: 'ErrImagePull', message: errors.join(', ') } })
-        return false
-      },
+      start: async () => isPulled(await attempt()),
       [Symbol.dispose]: () => void apis[index]?.pods.delete(name),
     }
   }

@@ -35,7 +35,8 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
   const shell = await openWorkstation(cluster, programs)
   const address = cluster.registry.host.replace(/:\d+$/, '')
   const registry = undo.use(await startLoginRegistry(await cluster.issueCertificate('login'), address, port))
-  const imageOf = (repository: string) => `${host}/${repository}:1`
+  /** The default tag is `1`. */
+  const imageOf = (name: string) => `${host}/${name.includes(':') ? name : `${name}:1`}`
   const apply = (kind: string, metadata: object, rest: object = {}) =>
     control.apply(JSON.stringify({ apiVersion: 'v1', kind, metadata, ...rest }))
   const trustRegistry = (node: KubeMachine) =>
@@ -43,8 +44,9 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
   let podCount = 0
 
   /** Repositories below `private/` admit only the valid secret. */
-  async function push(repository: string, seed = ''): Promise<string> {
-    const image = await (repository === 'node' ? nodeImage() : sleepingImage(repository + seed))
+  async function push(name: string, seed = ''): Promise<string> {
+    const [repository = '', tag] = name.split(':')
+    const image = await (name === 'node' ? nodeImage() : sleepingImage(name + seed))
     const admits = repository.startsWith('private/') ? 'valid' : 'anyone'
     registry.rules.set(repository, {
       scheme: 'Bearer',
@@ -52,7 +54,7 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
       admits,
       ...registry.rules.get(repository),
     })
-    registry.push(repository, image)
+    registry.push(repository, image, tag)
     return image.root.digest
   }
 
@@ -122,6 +124,7 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
 
   return {
     cluster,
+    registry,
     shell,
     imageOf,
     push,
