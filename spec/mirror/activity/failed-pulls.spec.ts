@@ -323,3 +323,12 @@ describe('where Starling may list pods', () => {
     }
   })
 })
+
+it('advises a declared outage only if the cluster holds the manifest that its registry does not serve', () => {
+  const advisesOutage = (isHeld: boolean) => {
+    const failures = failuresWith(refused, isHeld)
+    failures.unserved({ ...name, digest: fakeDigest('manifest'), isManifest: true })
+    return /starling outage r\.test/.test(JSON.stringify(failures.problems()))
+  }
+  assert.deepEqual([true, false].map(advisesOutage), [true, false])
+})

@@ -122,6 +122,12 @@ function ofPart(
   const missing = step === 'layer' ? 'one of its layers is missing on every node' : `no node has ${part}`
   const reason = isHeld ? `no peer has served ${part}` : missing
   if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport(known) }
+  // The first entry leaves a private image's manifest to the registry, although a peer has it.
+  if (isHeld && step === 'manifest')
+    return {
+      reason: `${registry} does not serve its manifest`,
+      fix: `check the policies, the rate limit and the storage of ${registry}; if it is at fault, run ${advice.command(`outage ${registry}`)}, so that peers serve the image`,
+    }
   const rule = hasOldBuild ? `; ${oldBuildRule}` : ''
   if (known.limit && stopsDownload(known.limit, step === 'manifest'))
     return { reason: `${reason}, and ${registry} has ${describeLimit(known.limit)}${rule}`, fix: limitFix }
