@@ -9,7 +9,7 @@ import { fakeKubectl } from '../support/fake-kubectl.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildIndex, hostPlatform, type TestImage } from '../support/oci-image.ts'
 import { replaceModule } from '../support/replace-module.ts'
-import { starlingSource } from '../support/starling-program.ts'
+import { starlingBin } from '../support/starling-program.ts'
 import { runInProcess } from '../tools/guards/scene.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes, changes, reloadsOn } from './harness/features.ts'
@@ -247,7 +247,7 @@ reloads('images.platform', 'selects the platforms that are imported', {
 })
 
 changes('starling plugin import', 'pins copies on several nodes, and defines the tag', async (t) => {
-  const step = `command=$2; shift 2; ${process.execPath} ${starlingSource} plugin $command --config ${cluster.dir}/$pod/config.yaml "$@"`
+  const step = `command=$2; shift 2; ${process.execPath} ${starlingBin} plugin $command --config ${cluster.dir}/$pod/config.yaml "$@"`
   const kubectl = await fakeKubectl(cluster.dir, step)
   await kubectl.setPods(['a', 'b'])
   const image = await registry.push()

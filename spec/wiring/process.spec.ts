@@ -14,6 +14,7 @@ import { opsGet, opsJson } from '../support/cluster/ops-client.ts'
 import { eventually } from '../support/eventually.ts'
 import { endBy, startOwned } from '../support/processes.ts'
 import { starlingSource } from '../support/starling-program.ts'
+import { largeHeap } from '../support/test-run/groups.ts'
 import { createCluster, mirrorsNothing } from './harness/cluster.ts'
 import { becomes, changes, startsWith } from './harness/features.ts'
 import { ports, type TestNode, waits } from './harness/node.ts'
@@ -36,7 +37,8 @@ function launch(t: TestContext, node: TestNode, args: readonly string[], variabl
   const env = { ...process.env, NODE_NAME: node.name, ...variables }
   const child = startOwned(
     process.execPath,
-    [preload, starlingSource, ...args, `--config=${node.configFile}`],
+    // With this process's flags, the child can use its compile cache.
+    [...largeHeap, preload, starlingSource, ...args, `--config=${node.configFile}`],
     { env },
   )
   t.after(() => endBy(child, 'SIGKILL'))
