@@ -169,15 +169,15 @@ async function main(): Promise<void> {
   if (!mayInstall) forbidFetching()
   // The installation mostly waits for the network and the disk, so files that need no program run meanwhile.
   const installed = mayInstall ? install(packages, options) : undefined
-  const [parts, bin] = await Promise.all([
-    isGate && !options.rest && options.checks ? runChecks() : ([] as Part[]),
+  // The first specs mostly wait, so the checks run beside them.
+  const running = isGate && !options.rest && options.checks ? [runChecks()] : []
+  const [bin] = await Promise.all([
     specs.some(startsNodes) ? builtBin() : undefined,
     isGate && fillCompileCache(specs, largeHeap),
   ])
   if (bin !== undefined) process.env[builtVariable] = bin
   mkdirSync(dirname(resultsFile), { recursive: true })
   if (!options.rest) writeFileSync(resultsFile, '')
-  const running: Promise<Part[]>[] = []
   const mayShare = isGate && options.only === undefined && options.except === undefined
   for (const group of groupsOf(specs, waiting, mayShare)) {
     const result = runGroup(group, async (batch) => {
@@ -187,7 +187,7 @@ async function main(): Promise<void> {
     running.push(result)
     if (!group.isBackground) await result
   }
-  parts.push(...(await Promise.all(running)).flat())
+  const parts = (await Promise.all(running)).flat()
   if (process.env.GITHUB_ACTIONS === 'true') for (const line of skipAnnotations(parts)) print(line)
   const isQuickTier = isGate && !options.all && !options.rest && options.changed === undefined
   const totals = printSummary(parts, print, isQuickTier ? afterQuickTier : [])
