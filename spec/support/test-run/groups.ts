@@ -85,7 +85,7 @@ function inOrder(batches: readonly string[][], waiting: ReadonlySet<string>): st
 const separately = (files: readonly string[]) => files.map((file) => [file])
 
 /**
- * Light specs run first, seven at a time, because they mostly wait for timeouts and threads. The robustness suite follows without
+ * Light specs run first, four at a time, because they mostly wait for timeouts and threads. The robustness suite follows without
  * other heavy specs, whose load would slow its nodes far more than its control. Those come next, two at a time or more while they
  * leave the cores idle, and then the specs that must run alone. Long simulations fill the gaps.
  * @param waiting the files that wait for the installation of programs
@@ -107,7 +107,7 @@ export function groupsOf(
       timeoutMs: 60 * 60_000,
       isBackground: true,
     },
-    { batches: inOrder(lightBatches, waiting), concurrency: { min: 7, max: 10 }, timeoutMs: 8 * 60_000 },
+    { batches: inOrder(lightBatches, waiting), concurrency: { min: 4, max: 8 }, timeoutMs: 8 * 60_000 },
     { batches: separately(faults), concurrency: { min: 2, max: 2 }, timeoutMs: 25 * 60_000 },
     { batches: inOrder(separately(heavy), waiting), concurrency: { min: 2, max: 4 }, timeoutMs: 25 * 60_000 },
     { batches: separately(alone), concurrency: { min: 1, max: 1 }, timeoutMs: 10 * 60_000 },

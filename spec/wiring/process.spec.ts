@@ -84,7 +84,8 @@ changes(
     const zonesInMetrics = async () => (await metrics()).match(/(?<=^starling_node_info.*zone=")\w*/gm)
     await becomes(async () => [await b.usesMirror(), await zonesInMetrics()], [true, ['']])
     reachable.resolve()
-    await becomes(() => api.node.spec.taints, [])
+    // The agent repeats the request for its zone independently of that for its taint.
+    await becomes(async () => [api.node.spec.taints, (await status()).zone], [[], 'east'])
     const { zone, members, problemDetails = [] } = await status()
     const codes = problemDetails.map(({ code }) => code)
     assert.deepEqual(
