@@ -149,7 +149,7 @@ async function install(packages: readonly string[], { words, changed }: RunnerOp
 }
 
 const afterQuickTier = [
-  'This was the quick tier. The rest uses real containerd and Kubernetes, and takes about 15 minutes.',
+  'This was the quick tier. The rest uses real containerd and Kubernetes, and takes about 17 minutes.',
   'Run it as root on Debian, where it installs its programs: npm test -- --rest',
 ]
 
