@@ -7,6 +7,7 @@ import { describe, it } from 'node:test'
 import { checkServerIdentity } from 'node:tls'
 import { keptNamespace } from '../../lib/base/core/kept-image.ts'
 import { systemClock } from '../../lib/base/system/clock.ts'
+import { writtenBy } from '../support/released-fixtures.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes, changes, reloadsOn, restartsOn, startsWith } from './harness/features.ts'
 import { ports, type Settings, type TestNode } from './harness/node.ts'
@@ -204,4 +205,18 @@ changes('starling node revoke', 'shuts an agent out', async () => {
     ],
     [false, 1, true],
   )
+})
+
+it('an agent without a server lists the revoked names in the data of an early release', async () => {
+  const node = await join({}, 'upgraded')
+  assert.ok(typeof node !== 'string')
+  const file = node.at('data/cluster.json')
+  const { revoked: _, ...cache } = JSON.parse(await readFile(file, 'utf8'))
+  const revocations = writtenBy('da9c491', 'trust', 'revocations')[0]?.value
+  await writeFile(file, JSON.stringify({ ...cache, revocations }))
+  await server.stop()
+  await node.start()
+  assert.match(await node.run('status'), /^revoked: +worker-3$/m)
+  await node.stop()
+  await server.start()
 })

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import type { ClusterView } from '../trust/cluster-view.ts'
+import { closedNames } from '../trust/revocation-list.ts'
 import { readTrustText } from '../trust/text.ts'
 import { writePrivateFile } from './private-file.ts'
 import { readIfIntact } from './trust-folder.ts'
@@ -11,7 +12,7 @@ export interface ClusterCache {
   readonly embeddedRegistry: boolean
   readonly servers: ClusterView['servers']
   readonly revocations: ClusterView['revocations']
-  /** Node names that are still revoked. */
+  /** Node names that are still revoked. A reader derives them from `revocations`, because not every release has stored them. */
   readonly revoked: readonly string[]
   readonly rotation?: ClusterView['rotation'] | undefined
   /** `address:port` of known members, used as bootstrap peers. */
@@ -36,8 +37,8 @@ export async function readClusterCache(dataDir: string): Promise<ClusterCache> {
     const file = join(dataDir, cacheFile)
     const { text } = await readTrustText(file, { what: 'the cluster cache', secret: false })
     const cache = { ...emptyCache, ...(JSON.parse(text) as Partial<ClusterCache>) }
-    const lists = [cache.servers, cache.revocations, cache.peers, cache.revoked]
-    return lists.every(Array.isArray) ? cache : emptyCache
+    const lists = [cache.servers, cache.revocations, cache.peers]
+    return lists.every(Array.isArray) ? { ...cache, revoked: closedNames(cache.revocations) } : emptyCache
   } catch {
     return emptyCache
   }

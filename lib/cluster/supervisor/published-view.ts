@@ -1,6 +1,6 @@
 import { type ClusterState, stateHash } from '../trust/cluster-state.ts'
 import { type ClusterView, revisionOf, viewOf } from '../trust/cluster-view.ts'
-import { isClosed } from '../trust/revocation-list.ts'
+import { closedNames } from '../trust/revocation-list.ts'
 
 /** Data derived from the cluster state. It is cached because thousands of nodes wait for the same response. */
 export interface PublishedView {
@@ -18,8 +18,7 @@ export function publishedView(state: ClusterState): PublishedView {
   const known = views.get(state)
   if (known !== undefined) return known
   const view = viewOf(state)
-  const closed = view.revocations.filter(isClosed).map(({ name }) => name)
-  const made = { view, revision: revisionOf(view), revoked: [...new Set(closed)].sort() }
+  const made = { view, revision: revisionOf(view), revoked: closedNames(view.revocations) }
   views.set(state, made)
   return made
 }
