@@ -18,6 +18,8 @@ export async function fakeKubectl(dir: string, starling: string) {
     case $* in
       get*' pods '*) cat ${dir}/pods ;;
       get*config-revision*) echo 0123abcd ;;
+      'get nodes '*) cat ${dir}/nodes ;;
+      get*desiredNumberScheduled*) cat ${dir}/desired 2>/dev/null || grep -c . ${dir}/pods ;;
       get*' daemonsets '*) grep -c . ${dir}/pods ;;
       get*' controllerrevisions '*) echo current ;;
       *' configmap '*)
@@ -36,6 +38,11 @@ export async function fakeKubectl(dir: string, starling: string) {
     env,
     setPods: (up: readonly string[], down: readonly string[] = []) =>
       writeFile(join(dir, 'pods'), [...up, ...down].map((node) => line(node, up.includes(node))).join('')),
+    /** By default, each pod is desired, and the account may not list Nodes. */
+    async setNodes(desired: number, nodes: readonly string[]): Promise<void> {
+      await writeFile(join(dir, 'desired'), String(desired))
+      await writeFile(join(dir, 'nodes'), nodes.map((node) => `node/${node}\n`).join(''))
+    },
     /** The arguments of all calls so far. */
     received: async () => (await readFile(join(dir, 'arguments'), 'utf8')).split('\n'),
     plugin: (...args: readonly string[]) => runToEnd(pluginFile, args, { env, timeoutMs: 240_000 }),

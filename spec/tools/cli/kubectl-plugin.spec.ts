@@ -97,6 +97,20 @@ describe("the plugin's script alone", () => {
 })
 
 describe('the kubectl plugin', () => {
+  it('does not count the pod of a replaced node as ready', async (test) => {
+    const { plugin, setPods, setNodes } = await withPod(test, 'true')
+    for (const [nodes, down, count, exitCode] of [
+      [['a', 'b', 'new'], [], 3, 0],
+      [['a', 'b', 'new'], ['new'], 2, 1],
+      [[], [], 3, 0],
+    ] as const) {
+      await setPods(['a', 'b', 'old', ...(down.length === 0 ? ['new'] : [])], down)
+      await setNodes(3, nodes)
+      const { code, stderr } = await plugin('status')
+      assert.deepEqual([stderr.split('\n')[0], code], [`pods: ${count} of 3 ready and current`, exitCode])
+    }
+  })
+
   it("passes kubectl's options to kubectl unchanged, and none into the pod", async (test) => {
     const { plugin, received } = await withPod(test, 'echo "$@"')
     const user = `o'neil "$(echo x)" *`
