@@ -285,6 +285,7 @@ changes(
     const digest = await runStep(a, 'add-test-image')
     assert.deepEqual(JSON.parse(await runStep(b, 'pull-test-image', digest)), { outcome: 'pulled' })
     assert.equal(has(b, digest), false)
+    assert.doesNotMatch(await b.run('explain', '--last=1000'), /install-check/)
   },
 )
 

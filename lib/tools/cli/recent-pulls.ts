@@ -1,5 +1,6 @@
 import type { OpsClient } from '../../adapters/ops-client/client.ts'
 import type { TransferView } from '../../base/core/activity-view.ts'
+import { installCheckRepository } from '../../base/core/reference.ts'
 import { isRoutineMiss, type RequestReason } from '../../base/core/request-reason.ts'
 
 /** Each diagnosis sends a request that may count against the registry's rate limit. */
@@ -38,11 +39,14 @@ const isTag = ({ target }: TransferView) => !target.includes(':')
 
 const startOf = ({ startedAt }: TransferView) => Date.parse(startedAt)
 
-/** Summarizes the pulls to which the node has assigned its recent requests, newest first. */
+/**
+ * Summarizes the pulls to which the node has assigned its recent requests, newest first. The installer's test is omitted: it stores no
+ * image under the requested name, so it would appear as a failure.
+ */
 export function recentPulls(transfers: readonly TransferView[]): RecentPull[] {
   // A pull's first requests can start within the same millisecond.
   const own = transfers
-    .filter(({ client }) => client === null)
+    .filter(({ client, repository }) => client === null && repository !== installCheckRepository)
     .toSorted((a, b) => startOf(a) - startOf(b) || Number(isTag(b)) - Number(isTag(a)))
   const pulls = Map.groupBy(own, ({ pull }) => pull)
   return [...pulls.values()].map(pullOf).toReversed()
