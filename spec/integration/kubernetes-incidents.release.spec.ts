@@ -236,7 +236,7 @@ describe('the views of a cluster during an incident', { skip }, () => {
     const causes = await shows('secret', ['PULL_FAILING 1'], [pod], (all) =>
       assert.match(fixOf(all), /^Renew/),
     )
-    assert.match(causes[0]?.failures[0]?.reason ?? '', /shop\/pull/)
+    assert.match(causes[0]?.failures[0]?.fix ?? '', /shop\/pull/)
     await setSecret('shop')
     await deletePods(pod)
     await clears(test)

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { maxKeptUsers } from '../../lib/base/core/kept-image.ts'
+import { causesOf } from '../../lib/node/ops/page/causes.js'
 import { createCluster } from './harness/cluster.ts'
 import { becomes } from './harness/features.ts'
 import type { TestNode } from './harness/node.ts'
@@ -59,6 +60,38 @@ it("a namespace with only an older build does not move a node's tag back", async
     [await pullIn(b, 'test', old), await pullIn(b, 'prod', next), await pullIn(a, 'test', old)],
     ['failed', next.config.digest, old.config.digest],
   )
+})
+
+it('pods that fail for one reason on several nodes share one entry, whose fix names each pod or secret', async () => {
+  using pods = new DisposableStack()
+  const failureOf = async ({ name }: PushedImage) =>
+    causesOf(await a.view.cluster(), String)
+      .flatMap(({ failures }) => failures)
+      .find(({ images }) => images.includes(name))
+
+  const fresh = await cluster.registry.push('private/*:1')
+  for (const node of [a, b]) {
+    pods.use(node.schedule(fresh, `on-${node.name}`))
+    assert.equal(await node.pull(fresh), 'failed')
+  }
+  await becomes(async () => (await failureOf(fresh))?.pods.length, 2)
+  assert.match((await failureOf(fresh))?.fix ?? '', /does not exist.*on-a\/secret.*on-b\/secret/)
+
+  const images = await Array.fromAsync([1, 2, 3], () => cluster.seed(a, 'private/*:1'))
+  for (const image of images) pods.use(a.schedule(image, 'shop')).start()
+  using _ = cluster.outage()
+  for (const image of images) await becomes(() => pullIn(b, 'shop', image), image.config.digest)
+  const blocking: string[] = []
+  for (const [index, image] of images.entries()) {
+    const node = index === 0 ? a : b
+    blocking.push(`guest/${pods.use(node.schedule(image, 'guest')).name}`)
+    assert.equal(await pullIn(node, 'shop', image), 'failed')
+  }
+  await becomes(async () => (await failureOf(images[0]!))?.images.length, 3)
+  const { reason = '', fix = '' } = (await failureOf(images[0]!)) ?? {}
+  for (const pod of blocking) assert.ok(fix.includes(pod), fix)
+  for (const flags of [[], ['--cluster']])
+    assert.equal((await b.cli('status', ...flags)).output.replace(/\s+/g, ' ').split(reason).length, 2)
 })
 
 it('each namespace with a pod on a node keeps its record, however many run the build', async () => {

@@ -166,6 +166,8 @@ export interface Obstacle {
   readonly fix: string
   /** The step that lets the pull succeed if the registry responds, but is broken. */
   readonly ifBroken?: string
+  /** The object that these steps concern. No text names it, so that the pulls with one reason share an entry. See `Problem.subjects`. */
+  readonly subject?: string
   /** The pull lacks only a proof that the registry fails for it. */
   readonly isUnproven?: true
 }

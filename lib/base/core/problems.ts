@@ -242,6 +242,8 @@ export const problemParts = {
   images: optional(list(text)),
   /** The pods that the problem affects, up to 100. Absent unless Starling may list pods. */
   pods: optional(list(podName)),
+  /** For `PULL_FAILING`: up to 100 objects that the fix concerns, such as `secret shop/pull`. The fix ends with some of them, in parentheses. */
+  subjects: optional(list(text)),
   /** For `PEER_DOWN`: the ID of that peer. */
   peerId: optional(text),
 }
@@ -284,6 +286,10 @@ export function problem(code: ProblemCode, finding: ProblemFinding, ownFix?: str
 
 /** The summary of `PULL_FAILING`. */
 export const cannotPull = (images: readonly string[]): string => `containerd cannot pull ${someOf(images, 3)}`
+
+/** Ends a fix with the objects that it concerns. */
+export const withSubjects = (fix: string, subjects: readonly string[]): string =>
+  subjects.length === 0 ? fix : `${fix} (${someOf(subjects)})`
 
 /** The index at which a problem's fix begins in its message, if the message ends with it. */
 export function fixIndexOf({ message, fix }: Problem): number | undefined {

@@ -22,7 +22,8 @@ import { maxPullsSizeBytes } from './pull-codec.ts'
  * One occurrence of a problem, as it is sent to peers. Its `message` contains the summary, the cause and the fix, which the positions
  * below separate.
  */
-export interface Occurrence extends Pick<Problem, 'message' | 'registry' | 'images' | 'pods' | 'peerId'> {
+export interface Occurrence
+  extends Pick<Problem, 'message' | 'registry' | 'images' | 'pods' | 'subjects' | 'peerId'> {
   /** Where the cause begins, after the occurrence's own summary. Absent if it has none or is truncated. */
   readonly causeIndex?: number
   /** Where the message's own fix begins. Absent if it has none or is truncated. */
@@ -51,6 +52,7 @@ const field = {
   /** `NAMESPACE/NAME` */
   pod: 10,
   peerId: 11,
+  subject: 12,
 } as const
 const maxOccurrences = 32
 /** Ends a truncated text. */
@@ -83,14 +85,15 @@ function occurrenceOf(found: Problem): Occurrence {
     message,
     ...(message.startsWith(start) && { causeIndex: start.length }),
     ...(fixIndex && { fixIndex }),
-    ...subjectsOf(found),
+    ...partsOf(found),
   }
 }
 
-const subjectsOf = ({ registry, images, pods, peerId }: Occurrence) => ({
+const partsOf = ({ registry, images, pods, subjects, peerId }: Occurrence) => ({
   ...(registry && { registry }),
   ...(images && { images }),
   ...(pods && { pods }),
+  ...(subjects && { subjects }),
   ...(peerId && { peerId }),
 })
 
@@ -101,8 +104,9 @@ export function shortenedProblem(
   { further: _, ...first }: ProblemSummary,
   maxLength: number,
 ): ProblemSummary {
-  const { code, severity, count, message, images = [] } = first
-  if (Math.max(message.length, images.join().length, podTexts(first).join().length) <= maxLength) return first
+  const { code, severity, count, message, images = [], subjects = [] } = first
+  if ([[message], images, podTexts(first), subjects].every((texts) => texts.join().length <= maxLength))
+    return first
   return { code, severity, count, message: message.slice(0, maxLength) + cutMark }
 }
 
@@ -113,9 +117,9 @@ export function writeProblem(writer: FieldWriter, summary: ProblemSummary): void
 }
 
 function writeOccurrence(writer: FieldWriter, occurrence: Occurrence): void {
-  const { message, causeIndex, fixIndex, registry, images = [], peerId } = occurrence
+  const { message, causeIndex, fixIndex, registry, images = [], subjects = [], peerId } = occurrence
   writer.string(field.message, message).uint(field.causeIndex, causeIndex).uint(field.fixIndex, fixIndex)
-  writer.string(field.registry, registry).strings(field.image, images)
+  writer.string(field.registry, registry).strings(field.image, images).strings(field.subject, subjects)
   writer.strings(field.pod, podTexts(occurrence)).string(field.peerId, peerId)
 }
 
@@ -125,6 +129,7 @@ interface OccurrenceFields {
   fixIndex?: number
   registry?: string
   images?: string[]
+  subjects?: string[]
   pods?: { namespace: string; name: string }[]
   peerId?: string
 }
@@ -157,6 +162,9 @@ function readOccurrenceField(part: Field, into: OccurrenceFields): void {
   else if (part.number === field.image) {
     into.images ??= []
     into.images.push(part.string())
+  } else if (part.number === field.subject) {
+    into.subjects ??= []
+    into.subjects.push(part.string())
   } else if (part.number === field.pod) {
     const [namespace = '', name = ''] = part.string().split('/')
     into.pods ??= []
@@ -190,7 +198,7 @@ export function problemView(summary: ProblemSummary, reporter: Reporter): NodeHe
   const viewOf = (one: Occurrence, fix = generalFix ?? statusFix) => ({
     message: one.message,
     ...findingOf(code, one, fix),
-    ...subjectsOf(one),
+    ...partsOf(one),
   })
   const isCut = summary.message.endsWith(cutMark)
   const first = isCut

@@ -2,6 +2,7 @@
 
 import { advice } from '../../base/core/advice.ts'
 import type { Obstacle } from '../../base/core/lookup.ts'
+import { withSubjects } from '../../base/core/problems.ts'
 import { pageProblem, type TagCheck } from '../../base/core/tag-check.ts'
 import type { PulledName } from '../access/rules/pulling-pods.ts'
 import type { OutageDecision, OutageProof, TagDecision, TagReason } from './facts.ts'
@@ -58,9 +59,10 @@ export function obstacleOf(
 ): Obstacle | undefined {
   const declare = `run ${advice.plugin(`outage ${registry}`)}, which also admits revoked secrets`
   const blocks = (pod: string, because: string) => ({
-    reason: `the pod ${pod} blocks it in an outage, because ${because}`,
-    fix: 'delete that pod',
-    ifBroken: `delete the pod ${pod}, which blocks it`,
+    reason: `a pod blocks it in an outage, because ${because}`,
+    fix: 'delete the blocking pod',
+    ifBroken: 'delete the pod that blocks it',
+    subject: `pod ${pod}`,
   })
   switch (decision.state) {
     case 'no-record':
@@ -70,12 +72,13 @@ export function obstacleOf(
     case 'older-build':
       return {
         ...blocks(decision.pod, 'its namespace has run only an older build than the one on this node'),
-        fix: "move that pod to a node without the newer build, or name its build's digest in it",
+        fix: "move the blocking pod to a node without the newer build, or name its build's digest in it",
       }
     case 'not-failing':
       return {
-        reason: `the pod ${decision.pod} blocks it, because its status has no server error`,
-        fix: `check that pod's secret, or if the registry is broken, ${declare}`,
+        reason: 'a pod blocks it, because its status has no server error',
+        subject: `pod ${decision.pod}`,
+        fix: `check the blocking pod's secret, or if the registry is broken, ${declare}`,
         ifBroken: declare,
       }
     case 'unproven':
@@ -94,9 +97,11 @@ export function obstacleOf(
       return (
         decision.lacks && {
           reason: "the pod's namespace has never run this private image with that pull secret",
-          fix: decision.isAirGapped
-            ? `start the pod in a namespace that has run the image, or ${advice.publish(`${registry}/${repository}`)}, which makes that repository public to every pod`
-            : 'wait for the registry, or start the pod in a namespace that has run the image',
+          fix: 'wait for the registry, or start the pod in a namespace that has run the image',
+          ...(decision.isAirGapped && {
+            fix: `start the pod in a namespace that has run the image, or ${advice.publish('REPOSITORY')}, which makes that repository public to every pod`,
+            subject: `repository ${registry}/${repository}`,
+          }),
         }
       )
     default:
@@ -107,7 +112,9 @@ export function obstacleOf(
 /** The operator's next step for a waiting pod that has a record. */
 export function adviceOn(name: PulledName, decision: OutageDecision): string | undefined {
   const obstacle = decision.state === 'no-pod' ? undefined : obstacleOf(name, decision)
-  return obstacle && ('pod' in decision ? `${obstacle.reason}; ${obstacle.fix}` : obstacle.fix)
+  return obstacle?.subject
+    ? withSubjects(`${obstacle.reason}; ${obstacle.fix}`, [obstacle.subject])
+    : obstacle?.fix
 }
 
 /**

@@ -1,49 +1,12 @@
 import assert from 'node:assert/strict'
-import { afterEach, beforeEach, describe, it, mock } from 'node:test'
-import { setImmediate } from 'node:timers/promises'
-import type { UpstreamView } from '../../../lib/base/core/activity-view.ts'
-import { adviseFor } from '../../../lib/base/core/advice.ts'
-import { type Miss, miss } from '../../../lib/base/core/lookup.ts'
-import type { PodFacts } from '../../../lib/base/core/pods.ts'
-import { withProxyHint } from '../../../lib/base/core/proxy-hint.ts'
+import { describe, it } from 'node:test'
+import { miss } from '../../../lib/base/core/lookup.ts'
 import { OfferFilter } from '../../../lib/base/core/reference.ts'
-import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
-import { FailedPulls, type FailedPullsOptions } from '../../../lib/mirror/activity/failed-pulls.ts'
+import type { FailedPulls } from '../../../lib/mirror/activity/failed-pulls.ts'
 import { obstacleOf } from '../../../lib/mirror/admission/reasons.ts'
 import type { TagPull } from '../../../lib/mirror/tags/pull-records.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
-
-const registry = 'r.test'
-const name = { registry, repository: 'app', reference: '1' }
-const down = { state: 'down', problem: withProxyHint('refused') } as const
-const refused = { state: 'refused', hasCredentials: false } as const
-const declined = (decision?: Parameters<typeof obstacleOf>[1]): Miss => ({
-  ...miss(registry, 'private', ''),
-  obstacle: decision && obstacleOf(name, decision),
-})
-
-function failuresWith(
-  check: TagCheck,
-  isHeld: boolean,
-  health: Partial<UpstreamView> = {},
-  changes: Partial<FailedPullsOptions> = {},
-) {
-  return new FailedPulls({
-    pulls: { unserved: () => undefined },
-    check: async () => check,
-    isHeld: () => isHeld,
-    heldBuilds: () => [],
-    repositoryOf: () => ({ isPrivate: false, tags: [] }),
-    listPods: undefined,
-    originalsOf: (_, asked) => [asked],
-    health: {
-      list: () => [{ registry, state: 'unknown', servedPulls: 0, servedPrivatePulls: 0, ...health }],
-    },
-    filter: new OfferFilter(),
-    clock: { wallMs: () => 1_000_000, monotonicMs: () => 0 },
-    ...changes,
-  })
-}
+import { declined, down, failuresWith, name, refused, registry } from './failures-with.ts'
 
 for (const [title, check, isHeld, answer, fix] of [
   ['an image that no node has', down, false, declined(), /starling import/],
@@ -75,6 +38,19 @@ for (const [title, check, isHeld, answer, fix] of [
     )
     assert.match(found?.fix ?? '', fix)
     if (check === down) assert.doesNotMatch(found?.fix ?? '', /PROXY|credentials|secret/i)
+  })
+
+for (const state of ['no-record', 'other-build', 'older-build', 'not-failing', 'no-pod'] as const)
+  it(`images that fail with the decision ${state} share one problem, whose fix names each obstacle`, async () => {
+    const failures = failuresWith(down, true)
+    for (const repository of ['one', 'two']) {
+      const image = { ...name, repository }
+      const decision = { state, pod: `shop/${repository}`, lacks: 'record', isAirGapped: true } as const
+      await failures.unresolved(image, { ...declined(), obstacle: obstacleOf(image, decision) })
+    }
+    const [first, ...others] = failures.problems()
+    assert.deepEqual([first?.images?.length, others], [2, []])
+    assert.match(first?.fix ?? '', /\/one\b.*\/two\b/)
   })
 
 it('no longer advises waiting for a registry that has recovered', async () => {
@@ -181,148 +157,6 @@ for (const [title, pattern] of [
         assert.doesNotMatch(JSON.stringify(failures.problems()), /secret-/)
       }
   })
-
-describe('where Starling may list pods', () => {
-  let pods: PodFacts[] | Error = []
-  let listings = 0
-  const podOf = (namespace: string, changes: Partial<PodFacts> = {}): PodFacts => ({
-    namespace,
-    name: 'web',
-    uid: namespace,
-    pullSecrets: ['pull'],
-    isFinished: false,
-    images: [{ name: 'r.test/app:1', isAwaited: true, hasFailed: true }],
-    pullErrors: [],
-    ...changes,
-  })
-
-  async function pass(seconds: number) {
-    for (let second = 0; second < seconds; second++) {
-      mock.timers.tick(1000)
-      await setImmediate()
-    }
-  }
-
-  async function fail(check: TagCheck, isHeld = false, changes: Partial<FailedPullsOptions> = {}) {
-    async function listPods() {
-      listings += 1
-      if (pods instanceof Error) throw pods
-      return pods
-    }
-    const clock = { wallMs: () => Date.now(), monotonicMs: () => Date.now() }
-    const failures = failuresWith(check, isHeld, {}, { listPods, clock, ...changes })
-    await failures.unresolved(name, declined(isHeld ? { state: 'unproven' } : undefined))
-    await setImmediate()
-    return failures
-  }
-
-  const namespacesOf = (failures: FailedPulls) =>
-    failures.problems().map((one) => one.pods?.map(({ namespace }) => namespace))
-
-  beforeEach(() => {
-    adviseFor({ namespace: 'starling' })
-    mock.timers.enable({ apis: ['setTimeout', 'Date'] })
-  })
-  afterEach(() => {
-    adviseFor({})
-    mock.timers.reset()
-  })
-
-  it('a failure names only its pods, and ends with the last one, as do the requests for them', async () => {
-    const bystanders = [
-      podOf('running', { images: [{ name: 'r.test/app:1', isAwaited: false }] }),
-      podOf('other', { images: [{ name: 'r.test/app:2', isAwaited: true, hasFailed: true }] }),
-      podOf('finished', { isFinished: true }),
-    ]
-    const starting = podOf('starting', { images: [{ name: 'r.test/app:1', isAwaited: true }] })
-    pods = [podOf('a'), podOf('b'), starting, ...bystanders]
-    const failures = await fail(down)
-    assert.deepEqual(namespacesOf(failures), [['a', 'b']])
-    pods = [podOf('b'), ...bystanders]
-    await pass(290)
-    assert.deepEqual(namespacesOf(failures), [['b']])
-    pods = bystanders
-    await pass(15)
-    assert.deepEqual([failures.problems(), failures.namesIn(registry)], [[], []])
-    listings = 0
-    await pass(60)
-    assert.equal(listings, 0)
-  })
-
-  it('a failure of a rewritten name keeps the pods that have the original name', async () => {
-    pods = [podOf('a', { images: [{ name: 'r.test/original:1', isAwaited: true, hasFailed: true }] })]
-    const failures = await fail(down, false, { originalsOf: () => ['other', 'original'] })
-    await pass(120)
-    assert.deepEqual(namespacesOf(failures), [['a']])
-  })
-
-  it('the failure of a part keeps its pods during a retry, and ends soon unless that repeats it', async () => {
-    const part = { registry, repository: 'app', digest: fakeDigest('layer'), isManifest: false }
-    pods = [podOf('a')]
-    const pull = { name: { registry, repository: 'app', tag: '1' } } as TagPull
-    const failures = await fail(down, false, { pulls: { unserved: () => pull } })
-    for (const isRepeated of [true, true, false]) {
-      if (isRepeated) failures.unserved(part)
-      await pass(3)
-      failures.retried(name)
-      failures.resolved(name)
-      assert.deepEqual([namespacesOf(failures), failures.causeOf(part)], [[['a']], undefined])
-    }
-    await pass(15)
-    assert.deepEqual(failures.problems(), [])
-  })
-
-  it('a failure without a pod appears, and ends within a minute', async () => {
-    pods = []
-    const failures = await fail(down)
-    await pass(20)
-    assert.deepEqual(namespacesOf(failures), [undefined])
-    await pass(25)
-    assert.deepEqual(failures.problems(), [])
-  })
-
-  it('a failure outlasts a failure of the API server', async () => {
-    pods = [podOf('a')]
-    const failures = await fail(down)
-    pods = new Error('unavailable')
-    await pass(120)
-    assert.deepEqual(namespacesOf(failures), [['a']])
-  })
-
-  it('only waiting is advised for a private image that no node has in an outage', async () => {
-    const repositoryOf = () => ({ isPrivate: true, tags: [] })
-    const offersImport = async (pullSecrets: string[], changes = {}) => {
-      pods = [podOf('a', { pullSecrets })]
-      return (await fail(down, false, changes)).problems()[0]?.fix.includes('starling import')
-    }
-    assert.deepEqual(
-      [await offersImport(['pull']), await offersImport([], { repositoryOf }), await offersImport([])],
-      [false, false, true],
-    )
-  })
-
-  it("each pod's advice begins with the likeliest cause, and quotes nothing of its error", async () => {
-    const refusal = 'HEAD request to https://r.test/v2/app/manifests/1: 401 Unauthorized <b>'
-    pods = [
-      podOf('revoked', { pullErrors: [refusal] }),
-      podOf('valid', { pullErrors: ['r.test/app:1: 424 x'] }),
-    ]
-    const repositoryOf = () => ({ isPrivate: true, tags: ['1.0'] })
-    for (const [isHeld, step, hint] of [
-      [true, /^Push.*starling outage r\.test/, /valid\/pull/],
-      [false, /^Correct/, /1\.0/],
-    ] as const) {
-      const problems = (await fail(refused, isHeld, { repositoryOf })).problems()
-      const [revoked, valid] = ['revoked', 'valid'].map((namespace) =>
-        problems.find((one) => one.pods?.[0]?.namespace === namespace),
-      )
-      assert.match(`${revoked?.fix} ${revoked?.cause}`, /^Renew.*revoked\/pull/)
-      assert.match(valid?.fix ?? '', step)
-      assert.match(valid?.cause ?? '', hint)
-      assert.doesNotMatch(JSON.stringify(problems), /<b>/)
-    }
-  })
-})
 
 it('advises a declared outage only if the cluster holds the manifest that its registry does not serve', () => {
   const advisesOutage = (isHeld: boolean) => {

@@ -3,7 +3,13 @@
 import type { UpstreamView } from '../../../base/core/activity-view.ts'
 import { advice } from '../../../base/core/advice.ts'
 import type { PodFacts } from '../../../base/core/pods.ts'
-import { cannotPull, maxProblemPods, type Problem, problem } from '../../../base/core/problems.ts'
+import {
+  cannotPull,
+  maxProblemPods,
+  type Problem,
+  problem,
+  withSubjects,
+} from '../../../base/core/problems.ts'
 import type { RateLimit } from '../../../base/core/rate-limit.ts'
 import { mentions, type PulledName } from '../../access/rules/pulling-pods.ts'
 import { diagnose, type FailureFacts, type Puller, type RepositoryFacts } from './pull-failure.ts'
@@ -80,10 +86,14 @@ export function failureProblems(
     }
   }
   const problems = causes.slice(0, maxCauses).flatMap((same) =>
-    same.slice(0, 1).map(({ registry, reason, fix, needsRegistry }) => ({
-      ...problemOf(same, reason, fix),
-      ...(needsRegistry && { registry }),
-    })),
+    same.slice(0, 1).map(({ registry, reason, fix, needsRegistry }) => {
+      const subjects = [...new Set(same.flatMap((one) => one.subjects ?? []))].sort().slice(0, maxProblemPods)
+      return {
+        ...problemOf(same, reason, withSubjects(fix, subjects)),
+        ...(subjects.length > 0 && { subjects }),
+        ...(needsRegistry && { registry }),
+      }
+    }),
   )
   const others = causes.slice(maxCauses).flat()
   if (others.length === 0) return problems

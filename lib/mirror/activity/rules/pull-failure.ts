@@ -53,8 +53,10 @@ export interface Circumstances {
 
 export interface Diagnosis {
   readonly reason: string
-  /** One next step. It does not name the image, so that images with the same cause share it. */
+  /** One next step. Like the reason, it names no image, pod or secret, so that pulls with the same cause share it. */
   readonly fix: string
+  /** The objects that the fix concerns. */
+  readonly subjects?: readonly string[]
   /** The pull would succeed if the registry worked. */
   readonly needsRegistry: boolean
 }
@@ -62,6 +64,11 @@ export interface Diagnosis {
 type Explanation = Omit<Diagnosis, 'needsRegistry'>
 type NameFacts = Extract<FailureFacts, { step: 'name' }>
 
+const ofObstacle = ({ reason, fix, subject }: Obstacle): Explanation => ({
+  reason,
+  fix,
+  subjects: subject === undefined ? [] : [subject],
+})
 const explainFix = () => `run ${advice.command('explain IMAGE')}`
 const eventsFix = () =>
   advice.either({ pod: "read containerd's error in the pod's events", host: "read containerd's error" })
@@ -149,7 +156,8 @@ function underLimit(facts: NameFacts, met: RateLimit, { limit }: Circumstances):
     fix,
   })
   const retry = `wait for the retry; if that fails too, ${explainFix()}`
-  if (obstacle !== undefined && !obstacle.isUnproven) return because(obstacle.reason, obstacle.fix)
+  if (obstacle !== undefined && !obstacle.isUnproven)
+    return { ...ofObstacle(obstacle), ...because(obstacle.reason, obstacle.fix) }
   if (!isHeld && obstacle === undefined) return because('no node has the image', limitFix)
   if (isPrivate) return because('the image counts as private', retry)
   return isDelegated
@@ -159,7 +167,7 @@ function underLimit(facts: NameFacts, met: RateLimit, { limit }: Circumstances):
 
 function inOutage({ isHeld, isPrivate, obstacle }: NameFacts, known: Circumstances): Explanation {
   // A namespace's build may have lost its tag, so an obstacle counts even if the name is not held.
-  if (obstacle !== undefined) return obstacle
+  if (obstacle !== undefined) return ofObstacle(obstacle)
   if (!isHeld) return { reason: 'no node has the image', fix: waitOrImport(known) }
   if (!isPrivate) return { reason: 'no build in the cluster suits the pull', fix: explainFix() }
   return {
@@ -170,7 +178,8 @@ function inOutage({ isHeld, isPrivate, obstacle }: NameFacts, known: Circumstanc
 
 /**
  * Starling has no credentials, so a registry that requires them responds alike to a wrong name, a deleted tag and a refused secret.
- * Unless the pod's error shows which it is, the fix begins with the likeliest.
+ * Unless the pod's error shows which it is, the fix begins with the likeliest. If a secret does not exist, the kubelet pulls without it,
+ * and reports that only in an event, which Starling may not read.
  */
 function ofRejection(
   host: string,
@@ -178,18 +187,24 @@ function ofRejection(
   { repository, puller }: Circumstances,
 ): Explanation {
   const { secrets, response } = puller ?? {}
-  const named = secrets?.length ? `the pull secret ${someOf(secrets, 3)}` : undefined
-  const credentials = named ?? (secrets ? 'a pull without imagePullSecrets' : secret())
-  const renew =
-    secrets?.length === 0
-      ? 'give the pod valid imagePullSecrets'
-      : `renew ${named ? 'that secret' : secret()}`
+  const named = secrets?.map((name) => `secret ${name}`) ?? []
+  const hasNone = secrets?.length === 0
+  const credentials = hasNone ? 'a pull without imagePullSecrets' : secret()
+  const renew = hasNone
+    ? 'give the pod valid imagePullSecrets'
+    : advice.either({
+        pod: 'renew the pull secret, or create it if it does not exist',
+        host: `renew ${secret()}`,
+      })
+  const subjects = obstacle?.ifBroken && obstacle.subject ? [...named, obstacle.subject] : named
   const otherwise = (condition: string) =>
     obstacle?.ifBroken === undefined ? '' : `; ${condition}, ${obstacle.ifBroken}`
-  if (response === 'limited') return { reason: `${host} has a rate limit on ${credentials}`, fix: limitFix }
+  if (response === 'limited')
+    return { reason: `${host} has a rate limit on ${credentials}`, fix: limitFix, subjects: named }
   if (response === 'refused')
     return {
-      reason: `${host} has refused ${credentials}`,
+      reason: `${host} has refused ${credentials}${named.length > 0 ? ', or they do not exist' : ''}`,
+      subjects,
       fix: `${renew}${thenRetry()}${otherwise('if the registry refuses valid credentials')}`,
     }
   // Some registries hide a private image behind 404.
@@ -198,6 +213,7 @@ function ofRejection(
   if (isHeld)
     return {
       reason: `${host} has deleted the image, or ${refusal}`,
+      subjects,
       fix: `push the image again if the registry lacks it, or else ${renew}${thenRetry()}${otherwise("to start it from the cluster's copy instead")}`,
     }
   const tags = repository?.tags.length
@@ -205,7 +221,8 @@ function ofRejection(
     : ''
   return {
     reason: `${host} has no such image, or ${refusal}${tags}`,
-    fix: `correct the image's name or tag, or push the image; if it exists, ${renew}`,
+    fix: `correct the image's name or tag, or push the image; if the registry has it, ${renew}`,
+    subjects: named,
   }
 }
 
@@ -235,6 +252,7 @@ function withRegistry(facts: NameFacts, known: Circumstances): Explanation {
       }
     default:
       return {
+        ...(obstacle?.ifBroken && ofObstacle(obstacle)),
         reason: `containerd has failed at ${registry}, and so has Starling (${withoutProxyHint(check.problem)})`,
         fix: obstacle?.ifBroken === undefined ? eventsFix() : `repair the registry, or ${obstacle.ifBroken}`,
       }

@@ -38,6 +38,7 @@ const impliedCodes = ['REGISTRY_UNREACHABLE', 'PRIVATE_UNVERIFIED', 'PULL_FAILIN
 
 /** An entry lists this many variants of a summary or a cause. */
 const maxVariants = 5
+const maxSubjects = 12
 
 /** A node diagnoses only the peers that have failed last. */
 const undiagnosed = 'no node reports its cause'
@@ -168,10 +169,20 @@ function failuresOf(reports) {
       pods: distinct(same.flatMap(podsOf)),
       nodes: namesOf(same),
       reason,
-      // The nodes' fixes differ at most in the node that a command names.
-      fix: same[0]?.fix ?? '',
+      fix: sharedFix(same),
     }))
     .sort((a, b) => b.images.length - a.images.length)
+}
+
+/**
+ * The nodes' fixes for one reason differ in their subjects, and in the node that a command names.
+ * @param {readonly Report[]} same
+ */
+function sharedFix(same) {
+  const { fix = '', subjects } = same.find((one) => one.subjects) ?? same[0] ?? {}
+  if (subjects === undefined) return fix
+  const all = distinct(same.flatMap((one) => one.subjects ?? []))
+  return `${fix.slice(0, fix.lastIndexOf(' ('))} (${someOf(all, maxSubjects)})`
 }
 
 /** @param {Failure[]} failures */
