@@ -1,16 +1,22 @@
 import type { UpstreamReach } from '../adapters/upstream/upstream-reach.ts'
+import { offerFilter } from '../base/config/tag-policy.ts'
 import { rightsOf } from '../base/core/client.ts'
+import { isDigest } from '../base/core/digest.ts'
 import { isMiss } from '../base/core/lookup.ts'
 import type { NodeView } from '../base/core/ops-view.ts'
 import { every } from '../base/system/ticker.ts'
 import type { ImportRequests } from '../images/import/cluster/import-requests.ts'
+import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { EventLog } from '../mirror/activity/event-log.ts'
+import type { IsRetrying } from '../mirror/activity/failed-pulls.ts'
 import { ImageEvents } from '../mirror/activity/image-events.ts'
 import type { HealthReport } from '../mirror/activity/load.ts'
 import { memberEvent } from '../mirror/activity/member-events.ts'
 import { summarizeProblems } from '../mirror/activity/problem-reports.ts'
 import { pullEvents } from '../mirror/activity/pull-events.ts'
 import { PullLog } from '../mirror/activity/pull-log.ts'
+import { imageName } from '../mirror/activity/pull-record.ts'
+import { hasResumed, type WaitingPull, waitingPulls } from '../mirror/activity/pull-states.ts'
 import { pullTraffic } from '../mirror/activity/pull-traffic.ts'
 import { isDown } from '../mirror/activity/roll-call.ts'
 import type { TrafficKind } from '../mirror/activity/traffic.ts'
@@ -47,6 +53,10 @@ export interface Activity extends ClusterWatch {
   readonly transfers: Transfers
   readonly history: TrafficHistory
   readonly events: EventLog
+  /** The pulls that wait for their registry. */
+  waiting(): WaitingPull[]
+  /** Recognizes the failed pulls that are downloading or waiting again. */
+  readonly isRetrying: IsRetrying
   /** Counts traffic that no request of a pull shows. */
   count(kind: TrafficKind, bytes: number): void
 }
@@ -82,12 +92,15 @@ export function createActivity(options: ActivityOptions): Activity {
     uploadBytesPerSecond: rate.perSecond(),
     ...(withHealth && { health: healthReport() }),
   })
-  const watch = createClusterWatch(options, ownLoad, pullLog)
+  const waiting = () =>
+    waitingPulls(pullLog.pulls(), offerFilter(options.config()), mayEndUnseen, clock.wallMs())
+  const watch = createClusterWatch(options, ownLoad, pullLog, waiting)
   const { cluster, rollCaller } = watch
   const images = new ImageEvents(emit)
   const warnings = new WarningEvents(emit)
   const problemLog = new ProblemLog(log)
   let stopSweeps: (() => void) | undefined
+  let isListing = false
   let nextCheckMs = clock.monotonicMs() + problemsIntervalMs
   let health: { readonly report: HealthReport; readonly untilMs: number } | undefined
 
@@ -113,8 +126,30 @@ export function createActivity(options: ActivityOptions): Activity {
     return report
   }
 
+  function mayEndUnseen({ registry, repository, reference: tag }: PulledName): boolean {
+    const network = options.network()
+    if (network === undefined) return true
+    if (upstream.unreachable().some((one) => one.registry === registry)) return false
+    const builds = isDigest(tag) ? [tag] : network.tags.builds.held({ registry, repository, tag })
+    return builds.some((digest) => network.catalog.hasBlob(digest))
+  }
+
+  async function listDownloads(): Promise<void> {
+    const reader = options.network()?.store.reader()
+    if (reader === undefined) return
+    isListing = true
+    try {
+      pullLog.downloading((await reader.listGrowing?.()) ?? [])
+    } finally {
+      isListing = false
+      await reader.close()
+    }
+  }
+
   function sweep(): void {
     pullLog.sweep()
+    // The status reports an unavailable store.
+    if (!isListing && pullLog.needsDownloads()) listDownloads().catch(() => {})
     for (const { registry, problem } of upstream.unreachable())
       transfers.registryUnreachable(registry, problem, clock.wallMs())
     if (clock.monotonicMs() < nextCheckMs) return
@@ -135,6 +170,10 @@ export function createActivity(options: ActivityOptions): Activity {
     history,
     events,
     count,
+    waiting,
+    isRetrying: (name, failedMs) =>
+      hasResumed(pullLog.pulls(), name, failedMs) ||
+      waiting().some(({ image, sinceMs }) => sinceMs > failedMs && image === imageName(name, name.reference)),
     observer: {
       requested(report) {
         pullLog.requested(report)

@@ -12,6 +12,7 @@ import { ClusterLoad } from '../mirror/activity/cluster-load.ts'
 import type { NodeLoad } from '../mirror/activity/load.ts'
 import { PortChecks } from '../mirror/activity/port-checks.ts'
 import type { PullLog } from '../mirror/activity/pull-log.ts'
+import type { WaitingPull } from '../mirror/activity/pull-states.ts'
 import { RollCaller, rollCallIntervalMs } from '../mirror/activity/roll-caller.ts'
 import { defaultRegistryLimits } from '../mirror/registry/limits.ts'
 import { PeerClient } from '../mirror/registry/peers/peer-client.ts'
@@ -57,6 +58,7 @@ export function createClusterWatch(
   }: ClusterWatchOptions,
   own: (withHealth: boolean) => NodeLoad,
   pullLog: Pick<PullLog, 'pulls'>,
+  waiting: () => readonly WaitingPull[],
 ): ClusterWatch {
   const stopping = new AbortController()
   const members = () => network()?.membership.members() ?? []
@@ -72,7 +74,7 @@ export function createClusterWatch(
       const running = network()
       return running === undefined
         ? []
-        : localPulls(pullLog.pulls(), offerFilter(config()), running, clock.wallMs())
+        : localPulls(pullLog.pulls(), offerFilter(config()), running, clock.wallMs(), waiting())
     },
   })
   const rollCaller =

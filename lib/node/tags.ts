@@ -198,7 +198,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       listPods: options.listPods,
       health: upstream.health,
       limitOf: (registry) => upstream.limitOf(registry),
-      checkPart: (part) => void client.downloadFailed(part),
+      checkPart: (part) => client.downloadFailed(part),
     }),
   )
   const served = new ServedPulls({ records, catalog, images, health: upstream.health })
@@ -225,7 +225,6 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       served.storeChanged(change)
     },
     problems: () => [
-      ...failures.problems(),
       ...replaced.problems(),
       ...withdrawalProblems(withdrawn()),
       ...outages.declarations.problems(),

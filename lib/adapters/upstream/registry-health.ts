@@ -14,7 +14,7 @@ const maxRegistries = 1_024
 
 export interface HealthObservation {
   /** A rate limit counts as `up`. `RegistryHealthOptions.limits` knows when it ends. */
-  readonly state: Exclude<UpstreamView['state'], 'rate-limited'>
+  readonly state: Exclude<UpstreamView['state'], 'rate-limited' | 'stalled'>
   readonly reason?: string
   /** The request has ended at the API root or a login, which may work while pulls fail. */
   readonly isShallow?: boolean

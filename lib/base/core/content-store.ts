@@ -168,6 +168,7 @@ export interface ContentStore {
    * @param isRoutine nothing suggests a missed change, so the store may check only the files of its kept copies
    */
   audit(isRoutine?: boolean): Promise<void>
+  /** The reader follows the changes of `source`, so a caller may keep it. */
   reader(): BlobReader
   source(): BlobSource
 }

@@ -423,6 +423,10 @@ export interface RequestReport {
   readonly lazy?: true
   /** Containerd sent the request to the second entry, so it has just failed at the registry. */
   readonly afterRegistry?: true
+  /** It sent the request to the first entry, so it returns to the mirror if the registry fails. */
+  readonly beforeRegistry?: true
+  /** The offset at which the request resumes a download. Absent if it is 0. */
+  readonly offset?: number
   /** Common name of the client's certificate. */
   readonly client: string | undefined
   /** The client's `Starling-Request` ID. With it, the report also lists the bytes per peer. */

@@ -77,6 +77,7 @@ export const problemSummaries = {
   PULL_FAILING: 'a pull fails',
   OUTAGE_DECLARED: 'a registry is declared down',
   REGISTRY_UNREACHABLE: 'a registry is unreachable',
+  REGISTRY_STALLED: 'pulls wait for a registry',
   REGISTRY_RATE_LIMITED: 'a registry has a rate limit',
   REGISTRY_HOSTS_UNKNOWN: "a registry's endpoints are unknown",
   REGISTRY_BLOCKED: 'only Starling blocks a registry that K3s or RKE2 allows',

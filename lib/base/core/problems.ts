@@ -174,6 +174,9 @@ export const problemCatalog = {
   PULL_FAILING: warning((node) => `Run ${command('explain IMAGE', node)}`),
   OUTAGE_DECLARED: warning(() => `Once the registry works, run ${command('outage REGISTRY --end')}`),
   REGISTRY_UNREACHABLE: warning('Check the registry, and the network between it and the node'),
+  REGISTRY_STALLED: warning(
+    'If the stall lasts, check the registry, and the network between it and the node',
+  ),
   REGISTRY_RATE_LIMITED: warning(capitalized(limitRemedies)),
   REGISTRY_HOSTS_UNKNOWN: warning(
     (node) => `List containerd's hosts as endpoint under ${key('mirrors')}, or ${configure(node)}`,

@@ -38,8 +38,8 @@ export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>,
   readonly listPods: ListPods | undefined
   readonly health: Pick<RegistryHealth, 'list'>
   readonly limitOf?: (registry: string) => RateLimit | undefined
-  /** Requests a part that containerd has just failed to download, which shows whether a rate limit is the cause. */
-  readonly checkPart?: (part: RequestedPart) => void
+  /** Finds out whether a rate limit or an outage has failed the download of a part. Never rejects. */
+  readonly checkPart?: (part: RequestedPart, tag: string | undefined) => unknown
   readonly filter: Pick<OfferFilter, 'excludes'>
   readonly clock: Clock
 }
@@ -49,10 +49,13 @@ interface Failure extends PodFailure {
   readonly cause: string
   /** The part that the current attempt has failed to download. */
   part?: Digest | undefined
-  readonly facts: FailureFacts
+  facts: FailureFacts
   readonly repository: RepositoryFacts
   untilMs: number
 }
+
+/** Whether a pull of the name is running again since that time. */
+export type IsRetrying = (name: ManifestName, failedMs: number) => boolean
 
 const limitCause = (registry: string, limit: RateLimit) =>
   `${registry} has ${describeLimit(limit)}; ${limitFix}`
@@ -126,7 +129,10 @@ export class FailedPulls implements FailureObserver {
     const pull = this.#options.pulls.unserved(part)
     const unserved = part.isManifest ? 'the manifest, as after its rate limit' : 'a layer'
     const cause = this.#limitCauseOf(part) ?? `${part.registry} does not serve ${unserved}`
-    if (pull === undefined && !part.isManifest) return cause
+    if (pull === undefined && !part.isManifest) {
+      void this.#checkPart(part, undefined)
+      return cause
+    }
     const isHeld = this.#options.isHeld({ reference: part.digest, ...part })
     // Starling knows the registry's build only if any pod may pull the cluster's.
     const hasOldBuild =
@@ -136,11 +142,12 @@ export class FailedPulls implements FailureObserver {
       registry: part.registry,
       isHeld,
       hasOldBuild,
+      isInOutage: this.#isDown(part.registry),
     } as const
     const name = { reference: pull?.name.tag ?? part.digest, ...part }
     // The layers of one attempt fail together.
     if (part.isManifest || this.#failures.peek(textOf(name))?.part === undefined)
-      this.#options.checkPart?.(part)
+      void this.#checkPart(part, pull?.name.tag)
     this.#add(name, { cause, part: part.digest, facts })
     return cause
   }
@@ -155,13 +162,34 @@ export class FailedPulls implements FailureObserver {
   }
 
   /** The failing images of a registry, sorted. */
-  namesIn(registry: string): string[] {
-    return namesOf(this.#current().filter(({ facts }) => facts.registry === registry))
+  namesIn(registry: string, isRetrying?: IsRetrying): string[] {
+    return namesOf(this.#reported(isRetrying).filter(({ facts }) => facts.registry === registry))
   }
 
-  problems(): Problem[] {
+  problems(isRetrying?: IsRetrying): Problem[] {
     const { health, limitOf } = this.#options
-    return failureProblems(this.#current(), health.list(), (registry) => limitOf?.(registry))
+    return failureProblems(this.#reported(isRetrying), health.list(), (registry) => limitOf?.(registry))
+  }
+
+  /** A failure outlasts its retry, so that it keeps its pods and its cause if the retry fails too. */
+  #reported(isRetrying: IsRetrying | undefined): Failure[] {
+    return this.#current().filter(({ name, atMs }) => !isRetrying?.(name, atMs))
+  }
+
+  /** The downloads that have failed during the check keep an outage as their cause after it has ended. */
+  async #checkPart(part: RequestedPart, tag: string | undefined): Promise<void> {
+    const startedMs = this.#options.clock.wallMs()
+    await this.#options.checkPart?.(part, tag)
+    if (!this.#isDown(part.registry)) return
+    for (const failure of this.#failures.values()) {
+      const { facts, atMs } = failure
+      if (facts.step !== 'name' && facts.registry === part.registry && atMs >= startedMs)
+        failure.facts = { ...facts, isInOutage: true }
+    }
+  }
+
+  #isDown(registry: string): boolean {
+    return this.#options.health.list().some((one) => one.registry === registry && one.state === 'down')
   }
 
   #limitCauseOf({ registry, isManifest }: RequestedPart): string | undefined {

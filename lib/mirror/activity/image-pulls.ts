@@ -6,9 +6,10 @@ import type { ListedDownload } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { isMiss } from '../../base/core/lookup.ts'
 import type { ParsedManifest } from '../../base/core/manifest.ts'
-import { isTag, type OfferFilter } from '../../base/core/reference.ts'
+import type { OfferFilter } from '../../base/core/reference.ts'
 import { type ImagePull, maxPullLayers, type PulledLayer } from './pull-codec.ts'
-import { imageName, type PullPart, type PullRecord, type TrackedRequest } from './pull-record.ts'
+import { type ContainerdPart, imageName, isRequested, type PullRecord, startOf } from './pull-record.ts'
+import { hasFailed, sharedRecords, type WaitingPull } from './pull-states.ts'
 
 /** Containerd reports no cancellation, so an incomplete pull ends after this long without a download. */
 const quietMs = 15_000
@@ -18,11 +19,6 @@ const maxPeersPerLayer = 4
 /** Limits the requests that one listing examines for a repository, because it reads each requested manifest from the store. */
 const maxPartsPerRepository = 640
 
-/** A part that containerd itself has requested. */
-type ContainerdPart = PullPart & { readonly request: TrackedRequest }
-
-const isRequested = (part: PullPart): part is ContainerdPart => part.request !== undefined
-const startOf = ({ request }: ContainerdPart) => request.report.startedAtMs
 /** The report of the mirror's response, unless containerd has fallen back to the registry. */
 const servedReport = (part: ContainerdPart | undefined) =>
   part === undefined || isMiss(part.request.report) ? undefined : part.request.report
@@ -42,20 +38,16 @@ interface Layer {
 
 /**
  * Lists the running pulls. It also records the activity of downloads from the registry, which cause no further request.
- * Peers receive the list, so it omits each repository in which an excluded image was requested.
  */
 export async function listPulls(
   records: readonly PullRecord[],
   filter: Pick<OfferFilter, 'excludes'>,
   store: PullStore,
   nowMs: number,
+  waiting: readonly WaitingPull[],
 ): Promise<ImagePull[]> {
-  const isExcluded = ({ registry = '', repository, parts }: PullRecord) =>
-    parts.keys().some((target) => filter.excludes(registry, repository, isTag(target) ? target : undefined))
-  const excluded = new Set(records.filter(isExcluded).map(({ repository }) => repository))
-  const shared = records.filter(({ repository }) => !excluded.has(repository))
   const pulls: ImagePull[] = []
-  for (const [name, group] of Map.groupBy(shared, (record) => imageName(record))) {
+  for (const [name, group] of Map.groupBy(sharedRecords(records, filter), (record) => imageName(record))) {
     const requests = group
       .flatMap(({ parts }) => [...parts.values()].filter(isRequested))
       .sort((a, b) => startOf(a) - startOf(b))
@@ -64,7 +56,14 @@ export async function listPulls(
     if (store.downloads.size > 0 || requests.some(({ activeMs }) => nowMs - activeMs < unpackMs))
       pulls.push(...(await pullsIn(name, requests, store, nowMs)))
   }
-  return pulls
+  const isSame = (pull: ImagePull, { image, registry, repository, parts }: WaitingPull) =>
+    pull.image === image ||
+    (pull.image.startsWith(`${registry}/${repository}`) &&
+      pull.layers.some(({ digest }) => parts.has(digest)))
+  const unlisted = waiting.filter((one) => !pulls.some((pull) => isSame(pull, one)))
+  return [...pulls, ...unlisted.map(({ image }) => pullOf(image, []))].map((pull) =>
+    waiting.some((one) => isSame(pull, one)) ? { ...pull, isWaiting: true } : pull,
+  )
 }
 
 async function pullsIn(
@@ -86,11 +85,13 @@ async function pullsIn(
     const { children, childSizes = [] } = manifest
     for (const digest of children) unassigned.delete(digest)
     // A layer that waits for a download slot has a download, but no request yet.
-    const lastMs = children.some((digest) => store.downloads.has(digest))
+    const isDownloading = children.some((digest) => store.downloads.has(digest))
+    const lastMs = isDownloading
       ? nowMs
       : children.reduce((last, digest) => Math.max(last, blobs.get(digest)?.activeMs ?? 0), 0)
     if (root.isStored || nowMs - lastMs >= unpackMs) continue
     const tag = takeTag(root, tags, store)
+    if (!isDownloading && children.flatMap((digest) => blobs.get(digest) ?? []).some(hasFailed)) continue
     // The first child is the config. An image may contain a layer twice.
     const sizes = new Map(children.map((digest, index) => [digest, childSizes[index]] as const).slice(1))
     const layers = await progressOf(

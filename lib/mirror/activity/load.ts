@@ -95,6 +95,7 @@ const field = {
   withDetails: 70,
   problemCodes: 71,
   seesFailures: 80,
+  waitingPull: 90,
 } as const
 const unlistedField = { reference: 1, reason: 2 } as const
 export const maxUnlisted = 1_000
@@ -159,7 +160,11 @@ function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number
     writer.uint(field.lastHour + index, lastHour[kind]).uint(field.totals + index, health?.totals[kind])
   }
   writer.uint(field.rate, Math.round(uploadBytesPerSecond)).uint(field.sinceMs, health?.totals.sinceMs)
-  writer.uint(field.pullCount, load.pullCount).messages(field.pull, load.pulls ?? [], writePull)
+  const { running = [], waiting = [] } = Object.groupBy(load.pulls ?? [], ({ isWaiting }) =>
+    isWaiting ? 'waiting' : 'running',
+  )
+  writer.uint(field.pullCount, load.pullCount)
+  writer.messages(field.pull, running, writePull).messages(field.waitingPull, waiting, writePull)
   writer.uint(field.unlistedId, load.unlistedId)
   writer.messages(field.unlisted, load.unlisted ?? [], (entry, { reference, reason }) => {
     entry.string(unlistedField.reference, reference.slice(0, maxReferenceLength))
@@ -219,6 +224,8 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
       if (isNumber) numbers.set(part.number, part.uint())
       else if (part.number === field.rollCall) rollCall = readRollCall(part)
       else if (part.number === field.pull && pulls.length < maxPullsPerNode) pulls.push(readPull(part))
+      else if (part.number === field.waitingPull && pulls.length < maxPullsPerNode)
+        pulls.push({ ...readPull(part), isWaiting: true })
       else if (part.number === field.unlisted && unlisted.length < maxUnlisted)
         unlisted.push(readUnlisted(part))
       else if (part.number === field.configRevision) optional.configRevision = part.string()

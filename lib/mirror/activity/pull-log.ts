@@ -1,18 +1,20 @@
 import { rightsOf } from '../../base/core/client.ts'
-import type { StoreBlob, StoreChange, StoreImage } from '../../base/core/content-store.ts'
+import type { ListedDownload, StoreBlob, StoreChange, StoreImage } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import type { ContentRequest, RequestReport } from '../../base/core/lookup.ts'
+import { type ContentRequest, isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { isTag, parseStoredName } from '../../base/core/reference.ts'
 import { addedBy, imageKey, StoreView } from '../../base/core/store-view.ts'
 import {
   imageName,
   isStored,
+  type PartDownload,
   type PullPart,
   type PullRecord,
   PullSummary,
   type TrackedRequest,
 } from './pull-record.ts'
+import { isTestRequest } from './traffic.ts'
 
 /** A pull has paused or ended after this long without a request. */
 const quietMs = 5000
@@ -26,6 +28,8 @@ export interface PullListener {
   requested?(request: TrackedRequest, newBytes: number): void
   /** A part of the pull falls back to the registry. */
   missed?(pull: PullRecord, summary: PullSummary, report: RequestReport): void
+  /** Containerd has received these bytes from the registry. */
+  downloaded?(download: PartDownload, newBytes: number): void
   /** The pull has stopped sending requests. */
   paused?(pull: PullRecord, summary: PullSummary): void
   /** @param newBlobs the blobs that the store lacked before */
@@ -105,11 +109,31 @@ export class PullLog {
     if (this.#pulls.length > 0) {
       for (const image of images) this.#imageStored(image, change.type === 'snapshot')
       for (const { digest, sizeBytes } of blobs)
-        for (const part of this.partsOf(digest)) part.arrival = { sizeBytes, afterId: this.#lastId }
+        for (const pull of this.#pulls) this.#blobStored(pull, digest, sizeBytes)
     }
     this.store.apply(change)
     this.#inImages = undefined
     for (const one of this.#listeners) one.stored?.(change, newBlobs)
+  }
+
+  /** Whether a download from the registry may be running. Only the store shows its progress. */
+  needsDownloads(): boolean {
+    const nowMs = this.#clock.wallMs()
+    return this.#parts().some(
+      ({ download: { fromRegistry: one } }) =>
+        one !== undefined && (one.isOpen || nowMs - one.changedMs < quietMs),
+    )
+  }
+
+  /** Records the store's running downloads. */
+  downloading(downloads: readonly ListedDownload[]): void {
+    const reached = new Map<string, number>(
+      downloads.map(({ digest, reachedBytes }) => [digest, reachedBytes]),
+    )
+    for (const { target, download } of this.#parts()) {
+      if (download.fromRegistry !== undefined) download.fromRegistry.isOpen = reached.has(target)
+      this.#reach(download, reached.get(target) ?? 0)
+    }
   }
 
   /** Notices the pulls that have paused, and forgets old ones. Call this periodically. */
@@ -120,6 +144,27 @@ export class PullLog {
       (pull) =>
         pull.summary !== undefined || (pull.parts.size > 0 && this.isRecent(pull)) || isUnfinished(pull),
     )
+  }
+
+  #parts(): IteratorObject<PullPart> {
+    return this.#pulls.values().flatMap(({ parts }) => parts.values())
+  }
+
+  #reach(download: PartDownload, reachedBytes: number): void {
+    const { fromRegistry } = download
+    if (fromRegistry === undefined || reachedBytes <= fromRegistry.reachedBytes) return
+    const newBytes = reachedBytes - fromRegistry.reachedBytes
+    Object.assign(fromRegistry, { reachedBytes, changedMs: this.#clock.wallMs() })
+    for (const one of this.#listeners) one.downloaded?.(download, newBytes)
+  }
+
+  #blobStored(pull: PullRecord, digest: Digest, sizeBytes: number): void {
+    const part = pull.parts.get(digest)
+    if (part === undefined) return
+    part.arrival = { sizeBytes, afterId: this.#lastId }
+    if (!this.isRecent(pull) && !part.download.fromRegistry?.isOpen) return
+    this.#reach(part.download, sizeBytes)
+    part.download.fromRegistry = undefined
   }
 
   #imageStored({ namespace, name, target }: StoreImage, isListing: boolean): void {
@@ -163,12 +208,24 @@ export class PullLog {
   #update(part: PullPart, request: TrackedRequest): void {
     const { report } = request
     if (!isFromContainerd(report) || report.lazy || (part.kind === 'blobs' && report.method !== 'GET')) return
+    if (report.method === 'GET' && !isTestRequest(report)) this.#followSource(part.download, report)
     // Threads report in batches, so a request can arrive after the one that resumed it.
     if (report.startedAtMs < (part.request?.report.startedAtMs ?? 0) && !request.isRunning) return
     part.isName = report.method === 'HEAD' || (part.isName && !part.isStored)
     part.isStored = false
     part.request = request
     part.activeMs = this.#clock.wallMs()
+  }
+
+  /** A request ends the download before it, and its offset shows how far that one has come. */
+  #followSource(download: PartDownload, report: RequestReport): void {
+    const { startedAtMs, offset = 0 } = report
+    if (startedAtMs < download.requestedMs) return
+    this.#reach(download, offset)
+    download.requestedMs = startedAtMs
+    download.fromRegistry = isMiss(report)
+      ? { startBytes: offset, reachedBytes: offset, changedMs: this.#clock.wallMs(), isOpen: false }
+      : undefined
   }
 
   #begin(report: RequestReport): TrackedRequest {
@@ -220,7 +277,7 @@ export class PullLog {
       (one) => one.repository === repository && one.registry === pull.registry && one.parts.has(target),
     )
     const taken = owner?.parts.get(target)
-    const download = (isTag(target) ? undefined : this.partsOf(target)[0]?.download) ?? { servedBytes: 0 }
+    const download = (isTag(target) ? undefined : this.partsOf(target)[0]?.download) ?? { requestedMs: 0 }
     const part =
       taken?.kind === kind
         ? taken

@@ -32,15 +32,31 @@ export interface PullPart extends ContentRequest {
   /** The blob's size, and the last request before it reached the store. */
   arrival?: { readonly sizeBytes: number; readonly afterId: number }
   /** Containerd downloads a blob once for all repositories, so the parts with one digest share this object. */
-  readonly download: UncountedTraffic
+  readonly download: PartDownload
 }
 
-/** The bytes of one digest that are not in the traffic figures yet, because they count only once the blob or its image is stored. */
-export interface UncountedTraffic {
-  /** The bytes that the mirror has sent since the blob last reached the store. */
-  servedBytes: number
-  /** The mirror has declined a request, so the other bytes come from the registry. */
-  isDeclined?: boolean
+/** A part that containerd itself has requested. */
+export type ContainerdPart = PullPart & { readonly request: TrackedRequest }
+
+export const isRequested = (part: PullPart): part is ContainerdPart => part.request !== undefined
+export const startOf = ({ request }: ContainerdPart): number => request.report.startedAtMs
+
+/** Containerd's own download of a part that the mirror has declined. */
+export interface RegistryDownload {
+  readonly startBytes: number
+  reachedBytes: number
+  /** The wall-clock time at which it began or last grew. */
+  changedMs: number
+  /** The store has listed it the last time. */
+  isOpen: boolean
+}
+
+/** The download of one digest. */
+export interface PartDownload {
+  /** The start of containerd's latest request for it. */
+  requestedMs: number
+  /** Set from a declined request until the next one, or until the blob is stored. */
+  fromRegistry?: RegistryDownload | undefined
   /** The bytes that were served in an outage. They count only once their image is stored. */
   held?: { readonly kind: TrafficKind; readonly bytes: number; maxBytes: number } | undefined
 }

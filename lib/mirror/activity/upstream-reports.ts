@@ -18,9 +18,10 @@ const field = {
   failsForContainerd: 8,
   mayNeedProxy: 9,
   limitStage: 10,
+  waiting: 11,
 } as const
 /** A limited registry is sent as `up` with a `limitStage`. */
-const wireStates = ['down', 'containerd-only', 'up', 'unknown'] as const
+const wireStates = ['down', 'containerd-only', 'up', 'unknown', 'stalled'] as const
 /** Lists are truncated like the report's texts, with these lengths per entry. */
 const entryLength = { failure: 8, other: 32, pull: 64 }
 /** The latest time that a `Date` can hold. */
@@ -35,17 +36,18 @@ export function reportedUpstreams(all: readonly UpstreamView[], maxLength: numbe
     .filter(({ state, servedPulls }) => state !== 'unknown' || servedPulls > 0)
     .sort((a, b) => byState(a, b) || b.servedPulls - a.servedPulls)
     .filter(({ reason }, index) => index < maxLength / (reason ? entryLength.failure : entryLength.other))
-    .map(({ reason, failingPulls, ...rest }) => ({
+    .map(({ reason, failingPulls, waitingPulls, ...rest }) => ({
       ...rest,
       ...(reason && { reason: reason.length > maxLength ? reason.slice(0, maxLength) + cutMark : reason }),
       failingPulls: failingPulls.slice(0, Math.ceil(maxLength / entryLength.pull)),
+      ...(waitingPulls && { waitingPulls: waitingPulls.slice(0, Math.ceil(maxLength / entryLength.pull)) }),
     }))
 }
 
 export function writeUpstream(writer: FieldWriter, view: UpstreamView): void {
   const state = view.state === 'rate-limited' ? 'up' : view.state
   writer.string(field.registry, view.registry).uint(field.state, wireStates.indexOf(state))
-  writer.string(field.limitStage, view.limitStage)
+  writer.string(field.limitStage, view.limitStage).strings(field.waiting, view.waitingPulls ?? [])
   if (view.since) writer.uint(field.sinceSeconds, Math.floor(Date.parse(view.since) / 1000))
   writer.string(field.reason, view.reason).strings(field.failing, view.failingPulls)
   writer.uint(field.served, view.servedPulls).uint(field.servedPrivate, view.servedPrivatePulls)
@@ -57,6 +59,7 @@ export function readUpstream(entry: Field): UpstreamView {
   const view = { registry: '', state: 0, servedPulls: 0, servedPrivatePulls: 0, failingPulls: [] as string[] }
   const optional: { since?: string; reason?: string; failsForContainerd?: boolean; mayNeedProxy?: boolean } =
     {}
+  const waitingPulls: string[] = []
   let stageName = ''
   entry.fields(maxPullsSizeBytes, (part) => {
     if (part.number === field.registry) view.registry = part.string()
@@ -70,10 +73,12 @@ export function readUpstream(entry: Field): UpstreamView {
     else if (part.number === field.mayNeedProxy) optional.mayNeedProxy = part.bool()
     else if (part.number === field.limitStage) stageName = part.string()
     else if (part.number === field.failing) view.failingPulls.push(part.string())
+    else if (part.number === field.waiting) waitingPulls.push(part.string())
   })
   const limitStage = limitStages.find((stage) => stage === stageName)
   const limit = limitStage && ({ state: 'rate-limited', limitStage } as const)
-  return { ...view, ...optional, state: wireStates[view.state] ?? 'unknown', ...limit }
+  const waiting = waitingPulls.length > 0 && { waitingPulls }
+  return { ...view, ...optional, ...waiting, state: wireStates[view.state] ?? 'unknown', ...limit }
 }
 
 type NodeReport = UpstreamView & { readonly node: string }
@@ -97,6 +102,7 @@ export function clusterUpstreams(reports: readonly NodeReport[]): ClusterUpstrea
       const reason = [...confirmed, ...worst].find((one) => one.reason?.endsWith(cutMark) === false)?.reason
       // The count of a node without the outage belongs to an earlier one.
       const counting = state === 'down' || state === 'rate-limited' ? worst : all
+      const waitingPulls = [...new Set(all.flatMap((one) => one.waitingPulls ?? []))].sort()
       return {
         registry,
         state,
@@ -108,6 +114,7 @@ export function clusterUpstreams(reports: readonly NodeReport[]): ClusterUpstrea
         servedPulls: counting.reduce((sum, one) => sum + one.servedPulls, 0),
         servedPrivatePulls: counting.reduce((sum, one) => sum + one.servedPrivatePulls, 0),
         failingPulls: [...new Set(all.flatMap((one) => one.failingPulls))].sort(),
+        ...(waitingPulls.length > 0 && { waitingPulls }),
         nodes: state === 'unknown' ? [] : worst.map(({ node }) => node).sort(),
         upNodes: all.filter((one) => one.state === 'up').length,
       }

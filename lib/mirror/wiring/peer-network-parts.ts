@@ -81,6 +81,7 @@ export interface NodeTags extends TagServices {
   readonly declarations: DeclaredOutages
   readonly hints: Service
   storeChanged(change: StoreChange): void
+  /** Without those of `failures`. */
   problems(): Problem[]
   /** The registries that need the mirror's second entry in hosts.toml, the most important first. */
   usedRegistries(): readonly string[]

@@ -4,6 +4,7 @@ import { upTo } from '../../base/system/within.ts'
 import type { ExplainedHosts } from './explain-hosts.ts'
 import { type Step, stepsOf } from './explain-step.ts'
 import type { StatusSources } from './status-sources.ts'
+import { waitingText } from './upstream-views.ts'
 
 const recheckMs = 1_000
 
@@ -41,6 +42,13 @@ export function fallbackStep(
       'warning',
       'rate-limited',
       `containerd falls back to ${next}, where Starling meets ${describeLimit(limit)}`,
+    )
+  const waiting = sources.activity.waiting().flatMap((one) => (one.registry === registry ? one.image : []))
+  if (waiting.length > 0)
+    return stepOf(
+      'warning',
+      'available',
+      `containerd falls back to ${next}, which is stalled; ${waitingText(waiting)}`,
     )
   return stepOf('good', 'available', `anything that the mirror cannot serve comes from ${next}`)
 }

@@ -5,6 +5,7 @@ import type { OfferFilter } from '../../base/core/reference.ts'
 import { listPulls, type PullStore } from '../../mirror/activity/image-pulls.ts'
 import type { ImagePull } from '../../mirror/activity/pull-codec.ts'
 import type { PullRecord } from '../../mirror/activity/pull-record.ts'
+import type { WaitingPull } from '../../mirror/activity/pull-states.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 
 /** A store keeps its readers until it stops, and closes them then. */
@@ -16,6 +17,7 @@ export async function localPulls(
   filter: OfferFilter,
   { store, catalog }: PeerNetwork,
   nowMs: number,
+  waiting: readonly WaitingPull[],
 ): Promise<ImagePull[]> {
   const reader = readers.get(store) ?? store.reader()
   readers.set(store, reader)
@@ -42,7 +44,7 @@ export async function localPulls(
         return found.state === 'agreed' ? found.digest : undefined
       },
     }
-    return await listPulls(records, filter, view, nowMs)
+    return await listPulls(records, filter, view, nowMs, waiting)
   } catch {
     // The status reports an unavailable store.
     return []

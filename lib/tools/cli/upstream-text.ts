@@ -16,6 +16,7 @@ export function upstreamLines(
       servedPulls,
       servedPrivatePulls,
       failingPulls,
+      waitingPulls,
     } = view
     const where = nodes.length > 0 ? ` on ${listSome(nodes)}` : ''
     const when = since === undefined ? ` (${stateNote(view)})` : ` since ${since.replace(/\.\d+/, '')}`
@@ -26,6 +27,7 @@ export function upstreamLines(
       servedPulls > 0 &&
         `pulls served ${isFailing ? 'without it' : 'in recent outages'}: ${servedPulls}, of which ${servedPrivatePulls} private`,
       isFailing && failingPulls.length > 0 && `failing: ${listSome(failingPulls)}`,
+      waitingPulls && `waiting: ${listSome(waitingPulls)}`,
     ]
     return [
       `${registry}: ${stateLabels[state]}${where}${when}`,

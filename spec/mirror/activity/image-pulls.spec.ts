@@ -8,6 +8,7 @@ import { OfferFilter } from '../../../lib/base/core/reference.ts'
 import { listPulls } from '../../../lib/mirror/activity/image-pulls.ts'
 import { decodeLoadMessage, encodeLoadMessage } from '../../../lib/mirror/activity/load.ts'
 import { PullLog } from '../../../lib/mirror/activity/pull-log.ts'
+import { waitingPulls } from '../../../lib/mirror/activity/pull-states.ts'
 import { fakeLoad } from '../../support/fake-health.ts'
 import { fc } from '../../support/fast-check.ts'
 import { parsedReport } from '../../support/request-report.ts'
@@ -37,6 +38,7 @@ function node() {
       registry: 'r.test',
       status: 404,
       peers: [],
+      durationMs: 0,
       startedAtMs: ++time.nowMs,
     }
     if (more.status === 200) requests.answering(path, [parsedReport({ ...report, ...more, running: path })])
@@ -52,8 +54,9 @@ function node() {
     manifest: async (digest: Digest) => manifests.get(digest),
     resolve: () => undefined,
   }
-  const list = () =>
-    listPulls(requests.pulls(), new OfferFilter({ excluded: [/:secret$/] }), store, time.nowMs)
+  const filter = new OfferFilter({ excluded: [/:secret$/] })
+  const waiting = () => waitingPulls(requests.pulls(), filter, () => false, time.nowMs)
+  const list = () => listPulls(requests.pulls(), filter, store, time.nowMs, waiting())
   const rows = async () => (await list()).map(({ image, bytes, sizeBytes }) => [image, bytes, sizeBytes])
   return { time, requests, downloads, request, download, list, rows }
 }
@@ -126,6 +129,33 @@ test('a long download from the registry stays listed until it is cancelled', asy
   downloads.clear()
   time.nowMs += 15_000
   assert.deepEqual(await rows(), [])
+})
+
+test('a pull that has failed at its registry leaves the list immediately', async () => {
+  const { request, downloads, rows } = pullingNode()
+  request(`blobs/${id('a')}`, { afterRegistry: true })
+  assert.equal((await rows()).length, 1)
+  downloads.clear()
+  assert.deepEqual(await rows(), [])
+})
+
+test('a pull that waits for its registry is listed once, also for peers', async () => {
+  const { time, requests, request, download, downloads, list } = node()
+  for (const target of ['2', id('two')]) request(`manifests/${target}`)
+  download('d', 5)
+  requests.downloading([...downloads.values()])
+  request('manifests/1', { method: 'HEAD', beforeRegistry: true })
+  time.nowMs += 30_000
+  const pulls = await list()
+  assert.deepEqual(
+    pulls.map(({ image, bytes, isWaiting }) => [image, bytes, isWaiting]),
+    [
+      ['r.test/app:2', 105, true],
+      ['r.test/app:1', 0, true],
+    ],
+  )
+  const message = { type: 'response', id: 1, load: { ...fakeLoad(), pullCount: 2, pulls } } as const
+  assert.partialDeepStrictEqual(decodeLoadMessage(encodeLoadMessage(message)), message)
 })
 
 test('a pull without a known manifest has no size, and an upload is no pull', async () => {

@@ -84,6 +84,43 @@ describe('the log of pulls', () => {
     assert.deepEqual([state.peers, state.registry], [1000, 1000])
   })
 
+  it('counts the bytes of an interrupted download from the registry, and those of its retry', () => {
+    const { state, pulls, download, storeLayer } = counted()
+    download({ bytes: 300, incomplete: true })
+    download({ status: 404, offset: 300 })
+    for (const reachedBytes of [300, 500, 500]) pulls.downloading([{ digest, sizeBytes: 1000, reachedBytes }])
+    assert.deepEqual([state.peers, state.registry], [300, 200])
+    download({ status: 404, offset: 600 })
+    pulls.downloading([])
+    assert.equal(state.registry, 300)
+    download({ status: 404 })
+    storeLayer()
+    assert.equal(state.registry, 1300)
+  })
+
+  it('counts no bytes from the registry once a peer resumes the download, whatever the order of the reports', () => {
+    const { state, pulls, download, storeLayer } = counted()
+    download({ status: 404, startedAtMs: 2 })
+    download({ bytes: 0, incomplete: true, startedAtMs: 1 })
+    download({ status: 404, offset: 900, lazy: true, startedAtMs: 3 })
+    download({ status: 206, offset: 400, bytes: 600, startedAtMs: 4 })
+    pulls.downloading([{ digest, sizeBytes: 1000, reachedBytes: 900 }])
+    storeLayer()
+    assert.deepEqual([state.peers, state.registry], [600, 400])
+  })
+
+  it('needs the downloads of the store only while one from the registry may be running', () => {
+    const { pulls, download, pause } = counted()
+    const needs = [pulls.needsDownloads()]
+    download({ status: 404 })
+    for (const downloads of [[{ digest, sizeBytes: 1000, reachedBytes: 0 }], []]) {
+      needs.push(pulls.needsDownloads())
+      pulls.downloading(downloads)
+      pause()
+    }
+    assert.deepEqual([...needs, pulls.needsDownloads()], [false, true, true, false])
+  })
+
   it("counts a new node's bytes as saved and uploaded, and records no pull for it", () => {
     const { state, pulls, transfers, download, storeLayer } = counted({ isDown: true })
     download({ from: 'new-node', source: 'local', client: 'starling-boot' })

@@ -155,7 +155,7 @@ describe('the traffic of a node', () => {
     const blob: StoreBlob = { digest, sizeBytes: 1000, sources: [], children: undefined }
     content.stored({ type: 'blob-put', blob })
     content.requested(reportOf({ incomplete: true, bytes: 300 }))
-    content.requested(reportOf({ status: 404 }))
+    content.requested(reportOf({ status: 404, offset: 300 }))
     content.stored({ type: 'blob-put', blob })
     content.stored({ type: 'blob-put', blob })
     content.requested(reportOf())

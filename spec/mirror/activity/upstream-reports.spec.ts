@@ -39,6 +39,22 @@ function encode(upstreams: readonly UpstreamView[]) {
   })
 }
 
+it('carries a stall with its waiting pulls, which the headline and the status both show', () => {
+  const stalled: UpstreamView = { ...up, state: 'stalled', waitingPulls: ['r.test/app:2'] }
+  const waiting = [stalled, { ...down, registry: 's.test', waitingPulls: ['s.test/app:2'] }]
+  for (const view of waiting)
+    assert.partialDeepStrictEqual(decodeLoadMessage(encode([view])), {
+      load: { health: { upstreams: [view] } },
+    })
+  const upstreams = clusterUpstreams([up, stalled].map((view, index) => ({ ...view, node: `n${index}` })))
+  assert.partialDeepStrictEqual(upstreams, [{ ...stalled, nodes: ['n1'], upNodes: 1 }])
+  const cluster = { ...fakeClusterHealth({}), upstreams }
+  const { level, nodes, traffic } = headline(fakeNodeView().status(), [], cluster)
+  const expected = /1\sregistry is stalled\. Pulls of 1\simage are waiting/
+  assert.equal(level, 'warning')
+  for (const text of [`${nodes} ${traffic}`, clusterText(cluster)]) assert.match(text, expected)
+})
+
 it('carries a rate limit, which ranks between an outage and a working registry', () => {
   const limited: UpstreamView = { ...down, state: 'rate-limited', limitStage: 'blobs' }
   assert.partialDeepStrictEqual(decodeLoadMessage(encode([limited])), {

@@ -15,28 +15,37 @@ import type { GrpcBlobs } from './grpc-blobs.ts'
 import { IngestFolder } from './ingest-folder.ts'
 import { maskBytes, storedDigest } from './masked-blobs.ts'
 
+type Source = BlobSource & { kind: 'containerd' }
+
 /**
  * Reads blobs from containerd's content directory. If that is unknown or unreadable, the reader loads gRPC and uses the
  * API instead.
+ * @param source a function if it can change, as it does when the store connects to containerd
  */
-export function createContainerdReader(source: BlobSource & { kind: 'containerd' }): BlobReader {
-  return trackHandles(new ContainerdReader(source))
+export function createContainerdReader(source: Source | (() => Source)): BlobReader {
+  return trackHandles(new ContainerdReader(typeof source === 'function' ? source : () => source))
 }
 
 class ContainerdReader implements BlobReader {
-  readonly #source: BlobSource & { kind: 'containerd' }
-  readonly #ingests: IngestFolder | undefined
+  readonly #source: () => Source
+  #folder: IngestFolder | undefined
   #remote: Promise<GrpcBlobs> | undefined
   #isClosed = false
 
-  constructor(source: BlobSource & { kind: 'containerd' }) {
+  constructor(source: () => Source) {
     this.#source = source
-    this.#ingests = source.contentPath === undefined ? undefined : new IngestFolder(source.contentPath)
+  }
+
+  get #ingests(): IngestFolder | undefined {
+    const { contentPath } = this.#source()
+    if (contentPath !== this.#folder?.contentPath)
+      this.#folder = contentPath === undefined ? undefined : new IngestFolder(contentPath)
+    return this.#folder
   }
 
   async open(digest: Digest): Promise<BlobHandle | undefined> {
     const plain = await this.#openStored(parseDigest(digest))
-    const storedAs = plain === undefined ? storedDigest(this.#source.masks, digest) : undefined
+    const storedAs = plain === undefined ? storedDigest(this.#source().masks, digest) : undefined
     const masked = storedAs && (await this.#openStored(storedAs))
     return masked ? withoutMask(masked) : plain
   }
@@ -66,7 +75,7 @@ class ContainerdReader implements BlobReader {
   }
 
   async #openFile(digest: Digest): Promise<BlobHandle | undefined | 'no-folder'> {
-    const { contentPath } = this.#source
+    const { contentPath } = this.#source()
     if (contentPath === undefined) return 'no-folder'
     let file: FileHandle
     try {
@@ -88,7 +97,7 @@ class ContainerdReader implements BlobReader {
 
   #grpc(): Promise<GrpcBlobs> {
     if (this.#isClosed) throw closedError()
-    this.#remote ??= import('./grpc-blobs.ts').then(({ GrpcBlobs: Blobs }) => new Blobs(this.#source))
+    this.#remote ??= import('./grpc-blobs.ts').then(({ GrpcBlobs: Blobs }) => new Blobs(this.#source()))
     return this.#remote
   }
 }

@@ -20,13 +20,13 @@ const maxTextSizeBytes = 1024
  * `data` into the blob directory, so open descriptors stay valid. An abort deletes it.
  */
 export class IngestFolder {
-  readonly #contentPath: string
+  readonly contentPath: string
   /** Entries never become stale, because an ingest's name is the hash of its `ref`. */
   readonly #digests = createLru<string, Digest | 'none'>(maxRefs)
   readonly #reading = new Map<string, Promise<Digest | 'none'>>()
 
   constructor(contentPath: string) {
-    this.#contentPath = contentPath
+    this.contentPath = contentPath
   }
 
   /**
@@ -51,7 +51,7 @@ export class IngestFolder {
     await forEachBounded(await this.#list(), readConcurrency, async (id) => {
       const digest = await this.#digestOf(id)
       if (digest === 'none') return
-      const path = join(this.#contentPath, 'ingest', id, 'data')
+      const path = join(this.contentPath, 'ingest', id, 'data')
       const [data, sizeBytes, closedMs] = await Promise.all([statOf(path), this.#sizeOf(id), attemptOf(path)])
       // Containerd creates `data` last, so a newer `updatedat` marks a cancellation.
       if (data === undefined || sizeBytes === undefined || (closedMs ?? 0) > data.mtimeMs) return
@@ -67,7 +67,7 @@ export class IngestFolder {
   async dataPath(ref: string): Promise<string | undefined> {
     for (const id of await this.#list())
       if ((await this.#text(id, 'ref'))?.endsWith(`/${ref}`))
-        return join(this.#contentPath, 'ingest', id, 'data')
+        return join(this.contentPath, 'ingest', id, 'data')
     return undefined
   }
 
@@ -84,7 +84,7 @@ export class IngestFolder {
   }
 
   async #list(): Promise<string[]> {
-    const names = (await readdir(join(this.#contentPath, 'ingest')).catch(ignoreAbsent)) ?? []
+    const names = (await readdir(join(this.contentPath, 'ingest')).catch(ignoreAbsent)) ?? []
     return names.filter((name) => /^[0-9a-f]{64}$/.test(name)).slice(0, maxIngests)
   }
 
@@ -108,7 +108,7 @@ export class IngestFolder {
 
   /** Reads an ingest's metadata file. Returns undefined if it is missing, empty or oversized. */
   async #text(id: string, name: string): Promise<string | undefined> {
-    const text = await readFile(join(this.#contentPath, 'ingest', id, name), {
+    const text = await readFile(join(this.contentPath, 'ingest', id, name), {
       encoding: 'utf8',
       flag: constants.O_RDONLY | constants.O_NOFOLLOW,
     }).catch(ignoreAbsent)
@@ -121,7 +121,7 @@ export class IngestFolder {
   }
 
   async #openIngest(id: string, digest: Digest): Promise<IngestFile | undefined> {
-    const path = join(this.#contentPath, 'ingest', id, 'data')
+    const path = join(this.contentPath, 'ingest', id, 'data')
     const [opened, size, attempt] = await Promise.allSettled([
       openIfExists(path),
       this.#sizeOf(id),
@@ -137,7 +137,7 @@ export class IngestFolder {
     const ingest = new IngestFile(file, {
       path,
       attemptMs: attempt.status === 'fulfilled' ? attempt.value : undefined,
-      blobPath: blobPath(this.#contentPath, digest),
+      blobPath: blobPath(this.contentPath, digest),
       sizeBytes: size.value,
     })
     try {
@@ -150,7 +150,7 @@ export class IngestFolder {
   }
 
   async #openBlob(digest: Digest): Promise<GrowingBlob | undefined> {
-    const path = blobPath(this.#contentPath, digest)
+    const path = blobPath(this.contentPath, digest)
     const file = await openIfExists(path)
     if (file === undefined) return undefined
     return new IngestFile(file, { path: undefined, blobPath: path, sizeBytes: undefined })

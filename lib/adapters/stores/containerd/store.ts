@@ -124,7 +124,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
   }
 
   reader(): BlobReader {
-    return this.own(createContainerdReader(this.source()))
+    return this.own(createContainerdReader(() => this.source()))
   }
 
   source(): BlobSource & { kind: 'containerd' } {

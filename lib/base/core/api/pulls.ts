@@ -1,4 +1,4 @@
-import { choice, list, nullable, number, object, text } from './shape.ts'
+import { choice, flag, list, nullable, number, object, optional, text } from './shape.ts'
 
 /** `waiting`: containerd has not requested the layer yet. `local`: the node already had it. */
 export const layerSources = ['waiting', 'local', 'peers', 'registry'] as const
@@ -12,6 +12,8 @@ export const imagePull = object(
     bytes: number,
     /** Null if the manifest is unknown. */
     sizeBytes: nullable(number),
+    /** The pull gets no response or no data from its registry. */
+    isWaiting: optional(flag),
     /** Up to 128 layers, in the order of the manifest. */
     layers: list(
       object({

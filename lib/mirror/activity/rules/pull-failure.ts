@@ -17,6 +17,8 @@ export type FailureFacts = {
       readonly step: 'manifest' | 'layer'
       /** The cluster holds a public build under the tag, which the registry has replaced. */
       readonly hasOldBuild?: boolean
+      /** The registry was down when the download failed. */
+      readonly isInOutage?: boolean
     }
   | {
       readonly step: 'name'
@@ -109,7 +111,7 @@ export function diagnose(
   if (facts.step === 'name' && facts.check.limit !== undefined && state !== 'down')
     return { ...underLimit(facts, facts.check.limit, known), needsRegistry: false }
   const hasFailed = facts.step === 'name' && (facts.check.state === 'down' || 'page' in facts.check)
-  if (hasFailed && state === 'recovered')
+  if ((facts.step === 'name' ? hasFailed : facts.isInOutage) && state === 'recovered')
     return {
       reason: `the last attempt was during an outage of ${registry}`,
       fix: retryFix(),

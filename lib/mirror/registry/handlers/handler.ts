@@ -149,6 +149,8 @@ export class RegistryHandler {
       ...(exchange?.local === undefined ? {} : { local: exchange.local }),
       ...(exchange && snapshotterRequestOf(exchange.request, exchange.headers) && { lazy: true }),
       ...(exchange?.request.entry === 'second' && { afterRegistry: true }),
+      ...(exchange?.request.entry === 'first' && { beforeRegistry: true }),
+      ...(exchange && exchange.offset > 0 && { offset: exchange.offset }),
       client: client.ok ? client.bearer.name : undefined,
       ...(id === undefined ? {} : { id, shares: exchange?.shares ?? [] }),
       ...(out.expectedBytes === 0 ? {} : { sizeBytes: out.expectedBytes }),

@@ -146,6 +146,7 @@ function outageCause(view, reports, elsewhere, timeText) {
     nodes,
     details: [
       ...(reason === '' ? [] : [reason]),
+      ...(view.waitingPulls ? [`these pulls wait for it: ${someOf(view.waitingPulls)}`] : []),
       ...(upNodes > 0 ? [`${counted(upNodes, 'other node')} last saw it up`] : []),
       `the cluster has served ${counted(servedPulls, 'pull')} without it${privately}`,
       ...distinct(notes.map((note) => note.cause)),
@@ -295,12 +296,14 @@ function unknownCauses(nodes) {
 }
 
 /**
- * Sentences that only count: the registries that are down or limited, the nodes that are down, each empty if none is, and whether pulls work.
+ * Sentences that only count: the registries that are down, limited or stalled, the nodes that are down, each empty if none is, and whether pulls work.
  * @param {ClusterHealthView} cluster
  */
 export function incidentWords(cluster) {
   const down = downIn(cluster)
   const limited = cluster.upstreams.filter(({ state }) => state === 'rate-limited')
+  const stalled = cluster.upstreams.filter(({ state }) => state === 'stalled')
+  const waiting = cluster.upstreams.flatMap(({ waitingPulls = [] }) => waitingPulls)
   const downNodes = cluster.nodes.filter(isDown).length
   const pods = reportsOf(cluster.nodes).flatMap((one) => (one.images ? podsOf(one) : []))
   const images = new Set([
@@ -322,8 +325,9 @@ export function incidentWords(cluster) {
       : 'Pulls fail'
   const isFailing = images.size + failing > 0
   // Without the list of pods, Starling does not see a pull that fails inside containerd.
-  const otherwise =
-    full > 0 ? `Pulls may fail on ${counted(full, 'node')} with a full disk.` : noFailureText(cluster)
+  const calm =
+    waiting.length > 0 ? `Pulls of ${counted(waiting.length, 'image')} are waiting.` : noFailureText(cluster)
+  const otherwise = full > 0 ? `Pulls may fail on ${counted(full, 'node')} with a full disk.` : calm
   const state = isFailing ? `${what}${failing > 0 ? ` on ${counted(failing, 'node')}` : ''}.` : otherwise
   return {
     registries: [
@@ -331,6 +335,9 @@ export function incidentWords(cluster) {
       ...(limited.length === 0
         ? []
         : [`${counted(limited.length, 'registry has', 'registries have')} a rate limit.`]),
+      ...(stalled.length === 0
+        ? []
+        : [`${counted(stalled.length, 'registry is', 'registries are')} stalled.`]),
     ].join(' '),
     nodes: downNodes === 0 ? '' : `${counted(downNodes, 'node is', 'nodes are')} down.`,
     pulls:

@@ -105,7 +105,7 @@ export function follow({ show, lost, paused }) {
     if (seen !== undefined && Date.now() - listsMs < (hasUpdates ? afterEventMs : slowMs)) {
       const [status, pulls, spread] = await quick
       const next = /** @type {Seen} */ ({ ...seen, events, status, pulls, spread })
-      hasUpdates ||= stateOf(next) !== listedState
+      hasUpdates ||= stateOf(next) !== listedState || pullsOf(next) !== pullsOf(seen)
       const { startedAt, sharing } = seen.status
       // After a restart of the node or its sharing, the earlier lists would contradict the status.
       if (next.status.startedAt === startedAt && next.status.sharing.active === sharing.active) return next
@@ -137,7 +137,8 @@ export function follow({ show, lost, paused }) {
     })
     // The node caches its peers' reports for a moment, so they may be older than a change.
     const hasChanged = seen !== undefined && stateOf(next) !== listedState
-    hasUpdates ||= hasChanged || isStarting(next.status)
+    hasUpdates ||=
+      hasChanged || isStarting(next.status) || (seen !== undefined && pullsOf(next) !== pullsOf(seen))
     if (hasChanged) outageMs = Number.NEGATIVE_INFINITY
     listedState = stateOf(next)
     return next
@@ -187,6 +188,13 @@ function stateOf({ status: { members, problemDetails } }) {
   const codes = new Set(problemDetails.map(({ code }) => code))
   return [members.alive + members.suspect, members.stalled, members.dead, ...codes].join()
 }
+
+/**
+ * If a pull begins, waits or ends on any node, the health and the images change with it. Only this node's pulls have events.
+ * @param {Seen} seen
+ */
+const pullsOf = ({ pulls }) =>
+  pulls?.pulls.map(({ node, image, isWaiting }) => [node, image, isWaiting]).join()
 
 /** @param {Seen} seen */
 function isBusy({ status, pulls, spread }) {

@@ -50,8 +50,10 @@ export function pulls(view, domain) {
  * @param {string} domain
  */
 function pullRow(pull, domain) {
-  const { node, layers, bytes, sizeBytes } = pull
-  const source = `${sourceText(layers, domain)}${bytes === sizeBytes ? '; unpacking' : ''}`
+  const { node, layers, bytes, sizeBytes, isWaiting } = pull
+  const source = isWaiting
+    ? 'waiting for the registry'
+    : `${sourceText(layers, domain)}${bytes === sizeBytes ? '; unpacking' : ''}`
   const rows = layers.map((layer) =>
     h(
       'li.row',
@@ -69,7 +71,7 @@ function pullRow(pull, domain) {
       { title: 'Show the layers' },
       h('span.node', {}, withoutDomain(node, domain)),
       progress(pull, layers),
-      h('span', {}, source),
+      h(isWaiting ? 'span.risk' : 'span', {}, source),
     ),
     h('ul.layers', { 'aria-label': `Layers on ${node}` }, rows),
   )

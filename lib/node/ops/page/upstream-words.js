@@ -6,6 +6,7 @@ export const stateLabels = {
   down: 'down',
   'rate-limited': 'under a rate limit',
   'containerd-only': 'reachable only by containerd',
+  stalled: 'stalled',
   up: 'up',
   unknown: 'unknown',
 }

@@ -39,6 +39,17 @@ async function folder(): Promise<
   }
 }
 
+it('a reader from before the connection to containerd finds its later downloads', async () => {
+  await using content = await folder()
+  let contentPath: string | undefined
+  const source = () => ({ kind: 'containerd', contentPath, socket: '/none', namespaces: [] }) as const
+  const reader = createContainerdReader(source)
+  assert.deepEqual(await reader.listGrowing?.(), [])
+  contentPath = content.root
+  assert.deepEqual(await reader.listGrowing?.(), [{ digest, sizeBytes: bytes.length, reachedBytes: 5 }])
+  await reader.close()
+})
+
 async function opened(reader: BlobReader): Promise<GrowingBlob> {
   const blob = await reader.openGrowing?.(digest)
   assert.ok(blob)
