@@ -151,6 +151,15 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
         assert.equal(await browser.evaluate('document.documentElement.scrollWidth'), phone.width, what)
       }
       assert.deepEqual(await barriers(browser), [])
+
+      const shown = await browser.evaluate<string>(
+        `document.querySelector('#attention > li:last-child .images').innerText`,
+      )
+      await browser.evaluate(ask(shown))
+      await browser.until(
+        says('answer', `registry.eu-central-1.example.com/${shown}`),
+        'Explain takes the name of a failing image',
+      )
     } finally {
       await page.stop()
       await server.stop()

@@ -9,6 +9,7 @@ import {
   outageAnswer,
   parseName,
   shownName,
+  unlistedImage,
 } from '../../../lib/node/ops/page/image-words.js'
 import { fakeNodeView } from './fake-node-view.ts'
 
@@ -45,6 +46,28 @@ it('Explain accepts every name as its row shows it', () => {
     assert.deepEqual(resolve(image.reference), [image.reference])
     assert.deepEqual(resolve(` ${shownName(image)} ${image.registry}`), [image.reference])
     assert.deepEqual(resolve(image.digest.slice(0, 19)), [image.digest])
+  }
+})
+
+it('Explain accepts the name of a failing image that no node has, as an incident shows it', () => {
+  const failing = [
+    'r.test:5000/team/model:2',
+    `r.test:5000/team/lost@${digestOf('9')}`,
+    'docker.io/library/busybox:1',
+    'r.test:5000/twice:1',
+    's.test/twice:1',
+    'an excluded image',
+  ]
+  for (const [text, ...names] of [
+    ['team/model:2', 'r.test:5000/team/model:2'],
+    ['team/lost@sha256:999999999999', `r.test:5000/team/lost@${digestOf('9')}`],
+    ['library/busybox:1', 'docker.io/library/busybox:1'],
+    ['twice:1', 'r.test:5000/twice:1', 's.test/twice:1'],
+    ['team/model:3'],
+    ['model:2'],
+  ] as const) {
+    const wanted = parseName(text)
+    assert.deepEqual(fullNames(wanted, namedImages(wanted, failing.map(unlistedImage))), names, text)
   }
 })
 

@@ -2,8 +2,9 @@
 
 import { answer, outageVerdict } from './answer.js'
 import { ApiError, getIfSupported, getJson } from './api.js'
+import { causesOf, clusterOf } from './causes.js'
 import { byId, h, update } from './dom.js'
-import { fullNames, namedImages, parseName } from './image-words.js'
+import { fullNames, namedImages, parseName, unlistedImage } from './image-words.js'
 import { searchImages } from './lists.js'
 import { shortDigests, timeText } from './words.js'
 
@@ -70,11 +71,26 @@ export function checkExplanation(next) {
   )
 }
 
+/** The images that the page may show although its list lacks them: those that fail, are being pulled or are not shared. */
+function unlistedNames() {
+  if (seen === undefined) return []
+  const { status, cluster, pulls, outage } = seen
+  return [
+    ...causesOf(cluster ?? clusterOf(status), String).flatMap(({ failures }) =>
+      failures.flatMap(({ images }) => images),
+    ),
+    ...(pulls?.pulls ?? []).map(({ image }) => image),
+    ...(outage?.notReady ?? []).map(({ reference }) => reference),
+  ]
+}
+
 /** @param {string} text */
 async function load(text) {
   const wanted = parseName(text)
-  const named = namedImages(wanted, (await searchImages(wanted.search)).items)
-  const names = fullNames(wanted, named)
+  const { items } = await searchImages(wanted.search)
+  const matches = namedImages(wanted, [...items, ...unlistedNames().map(unlistedImage)])
+  const named = items.filter((image) => matches.includes(image))
+  const names = fullNames(wanted, matches)
   if (names.length > 1) {
     const choices = names
       .slice(0, maxChoices)

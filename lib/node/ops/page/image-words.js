@@ -66,11 +66,25 @@ export function parseName(text) {
   return { name, tag, digest, search: digest || `${name.replace(/^docker\.io\//, '')}:${tag}`.slice(-200) }
 }
 
+/** @typedef {Pick<ImageView, 'reference' | 'registry' | 'repository' | 'tag'> & { readonly digest: string }} NamedImage */
+
+/**
+ * An image that the page shows only by its complete name, because no node may have it.
+ * @param {string} reference
+ * @returns {NamedImage}
+ */
+export function unlistedImage(reference) {
+  const { name, tag, digest } = parseName(reference)
+  const [registry = '', ...path] = name.split('/')
+  return { reference, registry, repository: path.join('/'), tag: digest === '' ? tag : '', digest }
+}
+
 /**
  * The listed images that a name stands for. As for a pod, a name without a registry means Docker Hub, unless only other registries
  * have it.
+ * @template {NamedImage} T
  * @param {ReturnType<typeof parseName>} wanted
- * @param {readonly ImageView[]} images
+ * @param {readonly T[]} images
  */
 export function namedImages({ name, tag, digest }, images) {
   const builds = images.filter((image) =>
@@ -86,10 +100,10 @@ export function namedImages({ name, tag, digest }, images) {
 /**
  * The complete names for which a node can explain a pull of these images. Several mean that the user must choose.
  * @param {ReturnType<typeof parseName>} wanted
- * @param {readonly ImageView[]} named
+ * @param {readonly NamedImage[]} named
  */
 export function fullNames({ name, digest }, named) {
-  const nameOf = (/** @type {ImageView} */ image) => {
+  const nameOf = (/** @type {NamedImage} */ image) => {
     if (digest === '') return image.reference
     return name === '' ? image.digest : `${image.registry}/${image.repository}@${image.digest}`
   }
