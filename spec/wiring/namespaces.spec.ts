@@ -94,6 +94,22 @@ it('pods that fail for one reason on several nodes share one entry, whose fix na
     assert.equal((await b.cli('status', ...flags)).output.replace(/\s+/g, ' ').split(reason).length, 2)
 })
 
+it('config check, the log and status warn that public.duringOutage: true needs resolveTags: current', async (t) => {
+  t.after(() => b.reload({}))
+  const warning = /duringOutage: true has no effect for registry\.test/
+  for (const [resolveTags, warns] of [
+    [{ '*': 'current', 'other.test': true }, false],
+    [true, true],
+  ] as const) {
+    await b.reload({ 'public.duringOutage': true, resolveTags })
+    const reports = [await b.run('config', 'check'), JSON.stringify(b.log.lines), await b.run('status')]
+    assert.deepEqual(
+      reports.map((text) => warning.test(text.replace(/\s+/g, ' '))),
+      [warns, warns, warns],
+    )
+  }
+})
+
 it('each namespace with a pod on a node keeps its record, however many run the build', async () => {
   using pods = new DisposableStack()
   const image = await cluster.seed(a, 'private/*:1')

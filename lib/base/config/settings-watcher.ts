@@ -11,7 +11,7 @@ import { Poll } from '../system/poll.ts'
 import { keysByEffect, keysNeedingRestart } from './change-effects.ts'
 import { readConfig, readRegistries } from './config-files.ts'
 import { emptyRegistries, type RegistriesPlan } from './registries-file.ts'
-import { accessSettings, flightRules, tagRules } from './tag-policy.ts'
+import { accessSettings, flightRules, outageWarnings, tagRules } from './tag-policy.ts'
 
 /** Changes are applied at this interval, so that files which belong together are usually read together. */
 const pollIntervalMs = 2_000
@@ -45,7 +45,7 @@ export interface SettingsWatcherOptions {
 export interface SettingsWatcher extends Service, Subscribable<NodeSettings> {
   /** Why a file is invalid, in one line. The last valid one stays in use. */
   problem(): string | undefined
-  /** A line, with its position, for each entry of registries.yaml that is ignored. */
+  /** A line for each setting without an effect, and for each entry of registries.yaml that is ignored. */
   warnings(): readonly string[]
   /** The changed keys that need a restart. */
   pending(): readonly string[]
@@ -150,6 +150,7 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
   async function readAllowedRegistries(config: NodeConfig): Promise<RegistriesPlan> {
     const plan = await readRegistries(config)
     for (const warning of plan.warnings) log.warn({ file: plan.file }, warning.format())
+    for (const warning of outageWarnings(config, plan, hosts())) log.warn({ file: configFile }, warning)
     return sharingAllowed?.current() === false ? { ...plan, mirrors: noMirrors } : plan
   }
 
@@ -199,7 +200,10 @@ export function createSettingsWatcher(options: SettingsWatcherOptions): Settings
       return () => void listeners.delete(listener)
     },
     problem: () => problem,
-    warnings: () => current.registries.warnings.map((warning) => warning.format()),
+    warnings: () => [
+      ...outageWarnings(current.config, current.registries, hosts()),
+      ...current.registries.warnings.map((warning) => warning.format()),
+    ],
     pending: () => pending,
     reload: () => poll.now(),
     async reloadVariables() {

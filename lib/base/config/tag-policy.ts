@@ -1,7 +1,10 @@
+import { hasPrivateImages } from '../core/access-policy.ts'
+import { advice } from '../core/advice.ts'
 import type { ByRegistry, NodeConfig, ResolveTags } from '../core/config.ts'
-import type { HostsSnapshot } from '../core/hosts-snapshot.ts'
+import { type HostsSnapshot, unknownHosts } from '../core/hosts-snapshot.ts'
 import { OfferFilter } from '../core/reference.ts'
 import type { AccessSettings, TagRules } from '../core/settings.ts'
+import { someOf } from '../core/some-of.ts'
 import { mirrorUrl } from './mirror-url.ts'
 import { compileReferencePattern } from './reference-pattern.ts'
 import type { RegistriesPlan } from './registries-file.ts'
@@ -55,6 +58,23 @@ export function accessSettings(config: NodeConfig, hosts: () => HostsSnapshot): 
     hasSecondEntry: (registry) => hosts().hasSecondEntry(registry),
     hasEmbeddedMirror: (registry) => hosts().hasEmbeddedMirror(registry),
   }
+}
+
+/** Warns of `public.duringOutage: true` without `resolveTags: current`, whose second entry shows that containerd has failed. */
+export function outageWarnings(
+  config: NodeConfig,
+  { mirrors }: RegistriesPlan,
+  hosts = unknownHosts,
+): string[] {
+  if (config.access.outageAudience !== 'all' || !hasPrivateImages(config.access)) return []
+  const registries = new Set([...mirrors.names, ...(mirrors.wildcard ? Object.keys(config.tagModes) : [])])
+  const affected = [...registries].filter(
+    (registry) => resolveTagsOf(config, registry) !== 'current' && !hosts.hasNoUpstream(registry),
+  )
+  if (affected.length === 0) return []
+  return [
+    `public.duringOutage: true has no effect for ${someOf(affected)}, because resolveTags is not current; unless containerd has no endpoint for such a registry, ${advice.set({ resolveTags: 'current' })}`,
+  ]
 }
 
 /** Returns whether shared downloads are enabled for each registry. */

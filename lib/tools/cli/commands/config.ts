@@ -62,8 +62,11 @@ export function addConfigCommands(program: Command, context: CliContext): void {
     .action(async (options: { config: string }) => {
       const { readConfig, readRegistries } = await import('../../../base/config/config-files.ts')
       const effective = await readConfig(options.config)
-      const { mirrors, warnings } = await readRegistries(effective)
-      for (const warning of warnings) context.note(`warning: ${warning.format()}`)
+      const { outageWarnings } = await import('../../../base/config/tag-policy.ts')
+      const plan = await readRegistries(effective)
+      const { mirrors, warnings } = plan
+      for (const warning of [...outageWarnings(effective, plan), ...warnings.map((one) => one.format())])
+        context.note(`warning: ${warning}`)
       const names = [...mirrors.names, ...(mirrors.wildcard ? ['"*"'] : [])]
       context.write(`${options.config}: valid\n`)
       context.write(
