@@ -87,12 +87,20 @@ export async function writeRegistryCertificates(dir: string, address: string) {
   return { caFile: files.ca, tls: { certFile: files.cert, keyFile: files.key }, serving }
 }
 
-/** Starts a TLS registry with those certificates. */
-export async function startUpstream(dir: string, address: string, kind: RegistryKind = 'open') {
-  const [, port] = registry.split(':')
+/**
+ * Starts a TLS registry with those certificates.
+ * @param isProxied the token realm then needs the proxy too, because the destination policy forbids a direct step to its address
+ */
+export async function startUpstream(
+  dir: string,
+  address: string,
+  kind: RegistryKind = 'open',
+  isProxied = false,
+) {
+  const [name, port] = registry.split(':')
   const { caFile, tls, serving } = await writeRegistryCertificates(dir, address)
   const auth = kind === 'token' && {
-    tokenService: await startTokenService({ address, tls, user: pullSecret }),
+    tokenService: await startTokenService({ address, ...(isProxied && { name }), tls, user: pullSecret }),
   }
   const upstream = await startUpstreamRegistry({
     dir: join(dir, 'up'),
@@ -105,7 +113,7 @@ export async function startUpstream(dir: string, address: string, kind: Registry
     createServer({ cert: serving?.certPem, key: serving?.keyPem }, (_request, response) => {
       response.writeHead(status, { 'content-type': 'application/json' }).end('{"errors":[]}')
     })
-  return { upstream, caFile, refuser }
+  return { upstream, caFile, refuser, sideRoutes: auth ? auth.tokenService.routes : {} }
 }
 
 /** Waits until a node has reconnected to its restarted containerd. */
@@ -149,11 +157,16 @@ export async function startLab(
   const dir = undo.use(await tempFolder('lab')).path
   const { network } = options
   const address = network?.hostAddress ?? reserveAddress()
-  const { upstream, caFile, refuser } = await startUpstream(dir, address, options.registryKind)
+  const { upstream, caFile, refuser, sideRoutes } = await startUpstream(
+    dir,
+    address,
+    options.registryKind,
+    true,
+  )
   undo.use(upstream)
   const { bytesPerSecond = Number.POSITIVE_INFINITY, ...clusterOptions } = options
   const routes = { [registry]: upstream.host }
-  const proxy = undo.use(await startConnectProxy({ address, routes, bytesPerSecond }))
+  const proxy = undo.use(await startConnectProxy({ address, routes, sideRoutes, bytesPerSecond }))
   const containerds: TestContainerd[] = []
   // Containerd and Starling's reachability probe use the same proxy.
   const proxyOf = ({ name }: { readonly name: string }) => ({

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import { type AddressInfo, connect, type Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
 import { Bucket } from './bucket.ts'
 
 export interface ConnectProxyOptions {
@@ -8,6 +9,8 @@ export interface ConnectProxyOptions {
   readonly address: string
   /** Maps each allowed `host:port` to its real `address:port`. */
   readonly routes: Readonly<Record<string, string>>
+  /** Further routes, which are neither recorded nor affected by any limit or fault. */
+  readonly sideRoutes?: Readonly<Record<string, string>> | undefined
   /** The combined download rate of all connections. Default: unlimited. */
   readonly bytesPerSecond?: number
 }
@@ -42,6 +45,16 @@ function userOf(request: IncomingMessage): string {
   return Buffer.from(text, 'base64').toString().split(':')[0] ?? ''
 }
 
+function tunnel(client: Duplex, target: string): void {
+  const [host = '', port] = target.split(':')
+  const inner = connect({ host, port: Number(port), noDelay: true }, () => {
+    client.write('HTTP/1.1 200 Connection established\r\n\r\n')
+    client.pipe(inner).pipe(client)
+  })
+  inner.on('error', () => client.destroy())
+  client.once('close', () => inner.destroy())
+}
+
 export async function startConnectProxy(options: ConnectProxyOptions): Promise<ConnectProxy> {
   const { address, routes } = options
   const asked: string[] = []
@@ -61,6 +74,8 @@ export async function startConnectProxy(options: ConnectProxyOptions): Promise<C
     // The HTTP server has removed its own listener, and a client can reset the connection even after a refusal.
     client.on('error', () => {})
     const target = request.url ?? ''
+    const side = options.sideRoutes?.[target]
+    if (side !== undefined) return tunnel(client, side)
     const user = userOf(request)
     if (refused.has(user)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
     asked.push(target)

@@ -10,6 +10,8 @@ import type { PullSecret } from './cri/client.ts'
 export interface TokenServiceOptions {
   /** IP address to listen on. */
   readonly address: string
+  /** The host name in the realm. Default: the address. */
+  readonly name?: string | undefined
   /** A P-256 certificate and its key, for TLS and for signing the tokens. */
   readonly tls: { readonly certFile: string; readonly keyFile: string }
   /** The only user. As on Docker Hub, an anonymous client receives a token too. It opens only the repositories under `anonymous/`. */
@@ -18,6 +20,8 @@ export interface TokenServiceOptions {
 
 /** Issues the bearer tokens that docker-registry verifies. */
 export interface TokenService extends Disposable {
+  /** Maps the realm's `host:port` to the service's `address:port`. */
+  readonly routes: Readonly<Record<string, string>>
   /** The value of `auth.token` in the registry's configuration. */
   readonly settings: Readonly<Record<'realm' | 'service' | 'issuer' | 'rootcertbundle', string>>
 }
@@ -38,7 +42,8 @@ async function readRequest(request: IncomingMessage): Promise<{ login: string; s
   }
 }
 
-export async function startTokenService({ address, tls, user }: TokenServiceOptions): Promise<TokenService> {
+export async function startTokenService(options: TokenServiceOptions): Promise<TokenService> {
+  const { address, name = address, tls, user } = options
   const [cert, key] = await Promise.all([readFile(tls.certFile), readFile(tls.keyFile)])
   const header = encode({ typ: 'JWT', alg: 'ES256', x5c: [new X509Certificate(cert).raw.toString('base64')] })
   const issue = (scopes: readonly string[]) => {
@@ -63,8 +68,10 @@ export async function startTokenService({ address, tls, user }: TokenServiceOpti
     readRequest(request).then(respond, () => response.destroy())
   })
   await once(server.listen(0, address).unref(), 'listening')
-  const realm = `https://${address}:${(server.address() as AddressInfo).port}/token`
+  const { port } = server.address() as AddressInfo
+  const realm = `https://${name}:${port}/token`
   return {
+    routes: { [`${name}:${port}`]: `${address}:${port}` },
     settings: { realm, service: serviceName, issuer: serviceName, rootcertbundle: tls.certFile },
     [Symbol.dispose]: () => server.close().closeAllConnections(),
   }

@@ -15,6 +15,7 @@ import {
   RequestFailure,
   UpstreamConnections,
 } from './connections.ts'
+import { DestinationPolicy } from './destination-policy.ts'
 import { MachineTrust } from './machine-trust.ts'
 import { untrustedIssuer, withUnreadableCas } from './obstruction-advice.ts'
 import { RateLimits } from './rate-limits.ts'
@@ -47,8 +48,6 @@ export interface AnonymousRequest extends Pick<HttpRequest, 'onConnect' | 'isBac
 }
 
 export type AnonymousResponse = FinalResponse & {
-  /** The HTTP origin of a redirect or token realm that was not followed from HTTPS. Containerd follows both. */
-  readonly downgrade?: string | undefined
   /** The token service's response to this challenge, if it has issued no token. */
   readonly denial?: HttpResponse
 }
@@ -79,13 +78,19 @@ export class AnonymousSession {
    * Follows redirects, and fetches an anonymous token if a host requires one (RFC 6750 §3). A token is sent only to the origin that
    * required it.
    *
-   * @returns the final response. It is a redirect after a loop or a downgrade to HTTP, a 401 if no token was issued, and the token
-   *   server's own response if that shows an outage.
+   * @param policy that of an earlier request, if its response has named the URL
+   * @returns the final response. It is a redirect after a loop, a 401 if no token was issued, and the token server's own
+   *   response if that shows an outage.
    * @throws RequestFailure
    */
-  async request(host: UpstreamHost, url: URL, request: AnonymousRequest): Promise<AnonymousResponse> {
+  async request(
+    host: UpstreamHost,
+    url: URL,
+    request: AnonymousRequest,
+    policy = new DestinationPolicy(host.url),
+  ): Promise<AnonymousResponse> {
     const { repository, method, headers } = request
-    const sender = await this.#senderFor(host, request)
+    const sender = await this.#senderFor(host, request, policy)
     const send: Send = async (...sent) => {
       const response = await sender(...sent)
       if (outcomeOf(response) !== 'outage') this.#reached.set(host.url, true)
@@ -119,15 +124,14 @@ export class AnonymousSession {
       if (response.status !== 401 || !repository || issued.has(origin) || issued.size === maxTokensPerRequest)
         return issued.size > 0 || cached(origin) ? { ...response, login: 'passed' } : response
       const server = tokenUrl(response, repository)
-      if (server === undefined)
-        return { ...response, ...downgradeTo(URL.parse(bearerParameter(response, 'realm'))) }
+      if (server === undefined) return response
       const untilMs = performance.now() + tokenLifetimeMs
       const grant = await followRedirects(server, (target) =>
         send(target, 'GET', { accept: 'application/json' }, maxTokenResponseSizeBytes),
       )
       if (outcomeOf(grant) === 'outage') return { ...grant, login: 'failed' }
       const token = tokenOf(grant)
-      if (token === undefined) return { ...response, downgrade: grant.downgrade, denial: grant }
+      if (token === undefined) return { ...response, denial: grant }
       issued.set(origin, token)
       this.#tokens.set(`${origin} ${repository}`, { token, untilMs })
     }
@@ -144,6 +148,7 @@ export class AnonymousSession {
   async #senderFor(
     host: UpstreamHost,
     { stepTimeoutMs, onConnect, isBackground }: AnonymousRequest,
+    policy: DestinationPolicy,
   ): Promise<Send> {
     const ca = await Promise.all((host.ca ?? []).map((file) => readHostCa(file)))
     const unreadable = host.ca?.filter((_, index) => ca[index] === '') ?? []
@@ -155,6 +160,7 @@ export class AnonymousSession {
       const request = {
         method,
         headers,
+        policy,
         stepTimeoutMs,
         tls,
         maxBodySizeBytes,
@@ -217,20 +223,12 @@ async function followRedirects(
     const { status, headers } = response
     const isRedirect = status >= 300 && status < 400 && redirects < maxRedirects
     const next = isRedirect && headers.location !== undefined ? URL.parse(headers.location, at.href) : null
-    if (next === null || !isSafeStep(at, next)) return { ...response, url: at, ...downgradeTo(next) }
+    if (!isWebUrl(next)) return { ...response, url: at }
     at = next
   }
 }
 
-/** Excludes other protocols, and a downgrade from HTTPS to HTTP. */
-function isSafeStep(from: URL, to: URL): boolean {
-  return to.protocol === 'https:' || to.protocol === from.protocol
-}
-
-/** @param rejected a URL that `isSafeStep` has excluded */
-function downgradeTo(rejected: URL | null): Pick<AnonymousResponse, 'downgrade'> {
-  return rejected?.protocol === 'http:' ? { downgrade: rejected.origin } : {}
-}
+const isWebUrl = (url: URL | null): url is URL => url?.protocol === 'https:' || url?.protocol === 'http:'
 
 function bearerParameter({ headers }: HttpResponse, name: string): string {
   // A gateway may put a challenge of its own first.
@@ -242,7 +240,7 @@ function bearerParameter({ headers }: HttpResponse, name: string): string {
 export function tokenUrl(response: AnonymousResponse, repository?: string): URL | undefined {
   const parameter = (name: string) => bearerParameter(response, name)
   const realm = URL.parse(parameter('realm'))
-  if (realm === null || !isSafeStep(response.url, realm)) return undefined
+  if (!isWebUrl(realm)) return undefined
   if (parameter('service') !== '') realm.searchParams.set('service', parameter('service'))
   const scopes =
     repository === undefined ? [] : [...parameter('scope').split(' '), `repository:${repository}:pull`]

@@ -4,16 +4,17 @@ import type { BlobName } from '../../base/core/lookup.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { requestBlob } from './blob-request.ts'
-import { isRefusal, isServedOrRefused, mayServeContainerd, tryInOrder } from './host-response.ts'
+import { diversionIn, isServedOrWithheld, mayServeContainerd, tryInOrder } from './host-response.ts'
 
 export interface BlobAccess {
   /**
-   * `denied`: only containerd can find out, because a host requires credentials or TLS settings, or because the hosts are unknown.
+   * `denied`: only containerd can find out, because a host requires credentials or TLS settings or diverts the request, or because the hosts are unknown.
    * `absent`: every host lacks the blob or fails.
    */
   readonly access: 'serves' | 'denied' | 'absent'
   /** The duration of the last request. */
   readonly durationMs: number
+  readonly diversion?: string
 }
 
 /** Never rejects. */
@@ -33,9 +34,10 @@ export async function blobAccess(
         startedMs = performance.now()
       },
     })
-  const last = (await tryInOrder(hosts, request, isServedOrRefused).catch(() => [])).at(-1)
+  const last = (await tryInOrder(hosts, request, isServedOrWithheld).catch(() => [])).at(-1)
   const durationMs = performance.now() - startedMs
   if (last?.status === 200) return { access: 'serves', durationMs }
-  const isDenied = last !== undefined && (isRefusal(last) || mayServeContainerd(last))
-  return { access: isDenied ? 'denied' : 'absent', durationMs }
+  const isDenied = last !== undefined && (isServedOrWithheld(last) || mayServeContainerd(last))
+  const diversion = last && diversionIn([last])
+  return { access: isDenied ? 'denied' : 'absent', durationMs, ...(diversion && { diversion }) }
 }

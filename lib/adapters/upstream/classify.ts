@@ -15,7 +15,7 @@ export type Outcome = 'served' | 'refused' | 'missing' | 'outage'
 
 /**
  * `down`: any client would fail. `rate-limit`: the registry is up, and a pod can provoke its response. `obstructed`: the cause may be
- * Starling's own proxy, CAs or timeout.
+ * Starling's own proxy, CAs, timeout or destination policy.
  */
 export type OutageCause = 'down' | 'rate-limit' | 'obstructed'
 
@@ -72,6 +72,6 @@ export function classify<T extends HostStatus>(
 function causeOf(failures: readonly HostStatus[]): OutageCause {
   if (failures.some(({ status }) => isRateLimit(status))) return 'rate-limit'
   const isObstructed = ({ status, failure }: HostStatus) =>
-    failure === 'tls' || failure === 'proxy' || obstructions.includes(status)
+    failure === 'tls' || failure === 'proxy' || failure === 'diverted' || obstructions.includes(status)
   return failures.length === 0 || failures.some(isObstructed) ? 'obstructed' : 'down'
 }

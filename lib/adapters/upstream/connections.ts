@@ -1,4 +1,4 @@
-import { lookup } from 'node:dns'
+import dns from 'node:dns'
 import type {
   Agent,
   ClientRequest,
@@ -10,12 +10,14 @@ import { Agent as HttpsAgent, type RequestOptions, request as tlsRequest } from 
 import { isIP, type LookupFunction } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { readAtMost } from '../../base/core/bounded.ts'
+import { diversionProblem } from '../../base/core/diversion.ts'
 import { connectionProblem, systemErrorCode } from '../../base/core/errors.ts'
 import { withProxyHint } from '../../base/core/proxy-hint.ts'
 import { Agent as HttpAgent, request as plainRequest } from '../../base/system/http.ts'
 import { TaskQueue } from '../../base/system/task-queue.ts'
 import { version } from '../../base/system/version.ts'
 import { TimeoutError } from '../../base/system/within.ts'
+import { classOf, type DestinationPolicy } from './destination-policy.ts'
 import { proxyFor } from './proxy-for.ts'
 
 /** Allows for one retransmitted SYN. */
@@ -40,14 +42,15 @@ const agentOptions = {
 /**
  * `unreachable`: containerd would fail too, and try its next host. `unresponsive`: the host accepted the connection, and containerd
  * would wait longer. `tls`: the host is up, but containerd may have a CA or a client certificate that Starling lacks.
- * `proxy`: Starling's proxy is unreachable or denies the request.
+ * `proxy`: Starling's proxy is unreachable or denies the request. `diverted`: the host is up, but leads to a destination that the
+ * policy forbids, which containerd may still follow.
  */
-export type FailureKind = 'unreachable' | 'unresponsive' | 'tls' | 'proxy'
+export type FailureKind = 'unreachable' | 'unresponsive' | 'tls' | 'proxy' | 'diverted'
 
 /** A request without a response. The message names the host or the proxy, and the cause. */
 export class RequestFailure extends Error {
   readonly kind: FailureKind
-  /** The system error code, or `timeout`. */
+  /** The system error code, `timeout` or `destination policy`. */
   readonly code: string
 
   constructor(kind: FailureKind, code: string, message: string) {
@@ -63,6 +66,7 @@ export type BodyConsumer = (body: IncomingMessage) => Promise<void>
 export interface HttpRequest {
   readonly method: 'GET' | 'HEAD'
   readonly headers: OutgoingHttpHeaders
+  readonly policy: DestinationPolicy
   readonly tls: Pick<RequestOptions, 'ca' | 'allowPartialTrustChain' | 'rejectUnauthorized'> & {
     secureContext?: SecureContext
   }
@@ -99,11 +103,15 @@ export class UpstreamConnections {
 
   /** @throws RequestFailure */
   async send(url: URL, request: HttpRequest): Promise<HttpResponse> {
+    const { method, headers, tls, policy } = request
+    if (!policy.allowsScheme(url)) throw diversion(policy, url, 'no HTTPS')
     const proxy = proxyFor(url, process.env)
+    // Node.js connects to an address without a lookup.
+    if (proxy === undefined && classOf(url.hostname) !== undefined && !policy.allows(url, url.hostname))
+      throw forbiddenAddress(policy, url, url.hostname)
     const key = `${url.protocol} ${proxy}`
     const agent = this.#agents.get(key) ?? createAgent(url, proxy)
     this.#agents.set(key, agent)
-    const { method, headers, tls } = request
     const options = {
       ...tls,
       method,
@@ -114,16 +122,23 @@ export class UpstreamConnections {
       headers: { 'user-agent': `starling/${version}`, ...headers },
     }
     for (;;) {
+      const resolve = request.isBackground ? this.#lookupInTurn(() => outgoing.destroyed) : systemLookup
       const outgoing: ClientRequest = (url.protocol === 'http:' ? plainRequest : tlsRequest)(url, {
         ...options,
-        ...(request.isBackground && { lookup: this.#lookupInTurn(() => outgoing.destroyed) }),
+        lookup: proxy === undefined ? screened(resolve, policy, url) : resolve,
       })
+      if (proxy === undefined) screenSocket(outgoing, policy, url)
       try {
         return await complete(outgoing, request)
       } catch (error) {
         // The host may have just closed this idle connection. Each retry discards one idle connection, so the loop ends.
-        if (outgoing.reusedSocket && /^(?:ECONNRESET|EPIPE)$/.test(systemErrorCode(error) ?? '')) continue
-        throw failureOf(error as Error, url, proxy)
+        const isDiverted = error instanceof RequestFailure
+        if (
+          outgoing.reusedSocket &&
+          (isDiverted || /^(?:ECONNRESET|EPIPE)$/.test(systemErrorCode(error) ?? ''))
+        )
+          continue
+        throw isDiverted ? error : failureOf(error as Error, url, proxy)
       }
     }
   }
@@ -133,7 +148,9 @@ export class UpstreamConnections {
     return (hostname, options, callback) =>
       void this.#lookups.run(async () => {
         if (hasEnded()) return
-        await new Promise((resolve) => lookup(hostname, options, (...result) => resolve(callback(...result))))
+        await new Promise((resolve) =>
+          systemLookup(hostname, options, (...result) => resolve(callback(...result))),
+        )
       })
   }
 
@@ -142,6 +159,35 @@ export class UpstreamConnections {
     this.#closed.abort()
     for (const agent of this.#agents.values()) void agent.then((created) => created.destroy())
   }
+}
+
+const systemLookup: LookupFunction = (...args) => dns.lookup(...args)
+
+const diversion = ({ host }: DestinationPolicy, url: URL, why: string) =>
+  new RequestFailure('diverted', 'destination policy', diversionProblem(host.host, url.origin, why))
+
+const forbiddenAddress = (policy: DestinationPolicy, url: URL, address = '') =>
+  diversion(policy, url, `a ${classOf(address)} address`)
+
+/** Drops the forbidden addresses of a name, so that Node.js connects only to the others. */
+function screened(resolve: LookupFunction, policy: DestinationPolicy, url: URL): LookupFunction {
+  return (hostname, options, callback) =>
+    resolve(hostname, options, (error, found, family) => {
+      if (error) return callback(error, found)
+      const all = typeof found === 'string' ? [{ address: found, family: family ?? 0 }] : found
+      const allowed = all.filter(({ address }) => policy.allows(url, address))
+      if (allowed.length === 0) return callback(forbiddenAddress(policy, url, all[0]?.address), found)
+      callback(null, typeof found === 'string' ? found : allowed, family)
+    })
+}
+
+/** An idle connection may have been opened under another policy. Node.js writes the request only after the event `socket`. */
+function screenSocket(outgoing: ClientRequest, policy: DestinationPolicy, url: URL): void {
+  outgoing.once('socket', ({ remoteAddress = '' }) => {
+    if (outgoing.reusedSocket && !policy.allows(url, remoteAddress))
+      outgoing.destroy(forbiddenAddress(policy, url, remoteAddress))
+  })
+  outgoing.once('response', ({ socket }) => policy.responded(url, socket.remoteAddress ?? ''))
 }
 
 /** Names a host in a message, with its proxy if it has one. */

@@ -50,7 +50,8 @@ type EndpointRequestOptions = Pick<
 /** A hint probes another repository than it requests, so that one hanging repository makes no endpoint silent. */
 const hintRepository = 'starling/probe'
 
-const outcomeOfStatus = (status: number | string) => (isFromRegistry(status) ? 'responded' : 'failed')
+const isWorking = ({ status, failure }: Pick<HostResponse, 'status' | 'failure'>) =>
+  isFromRegistry(status) || failure === 'diverted'
 export const isUnconnected = ({ response }: OwnAttempt) =>
   response?.failure === 'unreachable' || response?.failure === 'proxy'
 
@@ -101,7 +102,7 @@ export class EndpointRequests {
       const standsIn = isOutweighed || (outcome === 'unknown' && (failedPull || purpose === 'last-pull'))
       if (!standsIn || signal.aborted) return outcome
       const { own, failure } = await requestAt(host)
-      if (own.response && hasResponse(own)) return outcomeOfStatus(own.response.status)
+      if (own.response && hasResponse(own)) return isWorking(own.response) ? 'responded' : 'failed'
       const hasRoute = isOutweighed ? !isUnconnected(own) : !failedPull || this.#session.hasReached(host)
       return hasRoute ? failure : outcome
     }
@@ -192,11 +193,11 @@ export class EndpointRequests {
         this.#endpoints.report(endpoint, { type: 'connection', canConnect, confirmsHint }, 'responded')
       isFirst = false
     }
-    const responded = (step: number, status: number | string) =>
+    const responded = (step: number, response: Pick<HostResponse, 'status' | 'failure'>) =>
       this.#endpoints.report(
         endpoint,
         { type: 'response', step },
-        isFromRegistry(status) ? 'responded' : 'own-failure',
+        isWorking(response) ? 'responded' : 'own-failure',
       )
     let [sentMs, isTimeout] = [this.#clock.monotonicMs(), false]
     const events = {
@@ -213,7 +214,7 @@ export class EndpointRequests {
         progress.steps += 1
         if (status === 401) progress.wasChallenged = true
         onStep?.()
-        responded(progress.steps, status)
+        responded(progress.steps, { status })
       },
     }
     if (!endpoint.isHinted && !this.#session.hasReached(host))
@@ -232,7 +233,7 @@ export class EndpointRequests {
     }
     if (testsLogin && response.status !== 200 && hasLogin(progress.response))
       progress.response = { host, status: 401, wasChallenged: true }
-    if (hasResponse(progress)) responded(Infinity, response.status)
+    if (hasResponse(progress)) responded(Infinity, response)
   }
 
   /** An ingress without a route or a backend also presents a certificate that fails. */

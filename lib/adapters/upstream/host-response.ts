@@ -28,8 +28,6 @@ export interface HostResponse extends HostStatus {
   readonly body?: Buffer | undefined
   /** Whether a redirect led to another repository or reference. */
   readonly isRenamed?: boolean
-  /** See `AnonymousResponse`. It counts as a refusal. */
-  readonly downgrade?: string
   /** See `TagCheck`. It counts as a refusal, because it may be a login page. */
   readonly page?: Digest
   /** The status is one of the `denials`, and comes from a registry or its token service. */
@@ -144,9 +142,14 @@ export function hostId({ url }: UpstreamHost): string {
   return hash('sha256', host + pathname, 'hex').slice(0, 8)
 }
 
-export function isServedOrRefused(response: HostResponse): boolean {
-  return response.status === 200 || isRefusal(response)
+/** Whether the host works, and has served the content or may serve it to containerd. */
+export function isServedOrWithheld(response: HostResponse): boolean {
+  return response.status === 200 || isRefusal(response) || response.failure === 'diverted'
 }
+
+/** Describes the first redirect or token realm that Starling has not followed. */
+export const diversionIn = (responses: readonly HostResponse[]): string | undefined =>
+  responses.find(({ failure }) => failure === 'diverted')?.problem
 
 /** Whether containerd can get a response from a registry's hosts. */
 export type Availability =

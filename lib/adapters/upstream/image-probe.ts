@@ -6,7 +6,7 @@ import { within } from '../../base/system/within.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { classify, type Denial, type OutageCause, outcomeOf } from './classify.ts'
 import { hasDownloadQuota } from './download-quota.ts'
-import { denialOf, type HostResponse, hostId, isRefusal, mirrorOf } from './host-response.ts'
+import { denialOf, diversionIn, type HostResponse, hostId, isRefusal, mirrorOf } from './host-response.ts'
 import { type ManifestRequest, requestManifest } from './manifest-request.ts'
 
 /** The most digests of a disputed tag that one probe verifies. */
@@ -52,8 +52,6 @@ export interface ImageProbe {
   readonly refusedSources?: readonly string[]
   /** The refusal was a 403. */
   readonly isForbidden?: true
-  /** The refusal was a redirect or token realm from HTTPS to this HTTP origin. */
-  readonly downgrade?: string
   /** The manifest, after a download. */
   readonly body?: Buffer | undefined
   /** Set for `unknown`. */
@@ -120,7 +118,8 @@ export async function probeHosts(
   const isSource = (id: string) =>
     known.length > 0 && known.every((one) => one === id) && !lacking.includes(id)
   const found = classify(responses, ({ host }) => isSource(hostId(host)))
-  if (found.outcome === 'outage') return { result: 'unknown', cause: found.cause, problem: found.by?.problem }
+  if (found.outcome === 'outage')
+    return { result: 'unknown', cause: found.cause, problem: diversionIn(responses) ?? found.by?.problem }
   const { outcome, by } = found
   const source = hostId(by.host)
   const names = [...new Set([reference, ...held])]
@@ -133,7 +132,6 @@ export async function probeHosts(
       source,
       ...mirrorOf(responses.findLast(isRefusal)),
       ...(by.status === 403 && { isForbidden: true }),
-      ...(by.downgrade && { downgrade: by.downgrade }),
     }
   // A manifest that the tag does not resolve to needs its own request.
   const others = held.filter((digest) => digest !== reference && digest !== by.digest)

@@ -81,7 +81,7 @@ async function sendRequest(
   const refused = { host, status: 401 }
   // After a redirect to a login service, even its failure means that the registry requires credentials.
   const unlessLogin = (failed: HostResponse) =>
-    /manifests\/|[0-9a-f]{64}/.test(finalPath) ? failed : refused
+    failed.failure === 'diverted' || /manifests\/|[0-9a-f]{64}/.test(finalPath) ? failed : refused
   const download = () => sendRequest(session, host, { ...request, method: 'GET', needsNewToken: false })
   try {
     const options = { ...request, repository, method, headers: { accept }, stepTimeoutMs, onRequest }
@@ -90,8 +90,7 @@ async function sendRequest(
       ...(request.stopsAtLogin && { repository: undefined }),
       maxBodySizeBytes: maxManifestSizeBytes,
     })
-    const { status, headers, body, downgrade } = response
-    if (downgrade !== undefined) return { ...refused, downgrade }
+    const { status, headers, body } = response
     const type = headers['content-type']?.replace(/\s*;.*/, '').toLowerCase() ?? ''
     const declared = String(headers['docker-content-digest'])
     if (method === 'HEAD' && status === 405) return await download()

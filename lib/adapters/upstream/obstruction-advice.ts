@@ -1,4 +1,5 @@
 import { advice } from '../../base/core/advice.ts'
+import { diversionFix } from '../../base/core/diversion.ts'
 import { certificateError } from './connections.ts'
 
 /** The TLS alerts of a server that expects a client certificate. TLS 1.2 has no specific one. */
@@ -23,6 +24,8 @@ export function withUnreadableCas(problem: string, files: readonly string[]): st
  * @param problem a description with the request's error code
  */
 export function obstructionAdvice(problem = ''): string {
+  const fix = diversionFix(problem)
+  if (fix !== undefined) return fix
   if (problem.includes(unreadableCa))
     return advice.either({
       pod: `${copyHostCas()}; the log of the container host-cas reports any failure`,

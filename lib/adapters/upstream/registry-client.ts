@@ -16,9 +16,10 @@ import type { SilenceTiming } from './endpoint-state.ts'
 import {
   type Availability,
   availabilityOf,
+  diversionIn,
   type HostResponse,
   isFromRegistry,
-  isServedOrRefused,
+  isServedOrWithheld,
   tryInOrder,
 } from './host-response.ts'
 import {
@@ -155,12 +156,16 @@ export class RegistryClient implements Disposable {
     this.limits.pullFailed(name)
   }
 
-  /** Call when containerd has failed to download a part. It repeats the request, because no check of a tag meets a limit on downloads. */
-  async downloadFailed(part: BlobName & { readonly isManifest: boolean }): Promise<void> {
+  /**
+   * Call when containerd has failed to download a part. It repeats the request, because no check of a tag meets a limit on downloads.
+   * @returns the description of a diversion, if the request has met one
+   */
+  async downloadFailed(part: BlobName & { readonly isManifest: boolean }): Promise<string | undefined> {
     const { registry, repository, digest: reference } = part
     void this.limits.recheck(registry)
     const download = { repository, reference, method: 'GET', isBackground: true } as const
-    await (part.isManifest ? this.requestManifest(registry, download).catch(() => {}) : this.blobAccess(part))
+    if (!part.isManifest) return (await this.blobAccess(part)).diversion
+    return diversionIn(await this.requestManifest(registry, download).catch(() => []))
   }
 
   /** Like `checkTag`, but it waits for slow hosts, and shortens no pull's wait. */
@@ -249,7 +254,7 @@ export class RegistryClient implements Disposable {
     const hosts = await this.hostsOf(blob.registry, blob.digest).catch(() => undefined)
     const request = (host: UpstreamHost) =>
       requestBlob(this.#session, host, blob, { headers: { range: `bytes=${range}` }, consume })
-    return (await tryInOrder(hosts ?? [], request, isServedOrRefused).catch(() => [])).at(-1)?.status === 200
+    return (await tryInOrder(hosts ?? [], request, isServedOrWithheld).catch(() => [])).at(-1)?.status === 200
   }
 
   /** Requests the manifest, or the API root if there is no image or the host lacks it, until a host serves it anonymously. */
@@ -260,7 +265,7 @@ export class RegistryClient implements Disposable {
   ): Promise<HostResponse[]> {
     return tryInOrder(hosts ?? (await this.hostsOf(registry)) ?? [], async (host) => {
       const response = image && (await requestManifest(this.#session, host, image))
-      return response && isServedOrRefused(response) ? response : requestRoot(this.#session, host)
+      return response && isServedOrWithheld(response) ? response : requestRoot(this.#session, host)
     })
   }
 
@@ -290,7 +295,7 @@ export class RegistryClient implements Disposable {
       async (host) => {
         const response = await requestManifest(this.#session, host, { ...request, onResponse })
         if (response.failure === 'tls') this.#responded.set(registry, true)
-        if (isServedOrRefused(response) && !response.lacksCertificate)
+        if (isServedOrWithheld(response) && !response.lacksCertificate)
           this.events.emit('response', registry, response.status === 200)
         return response
       },

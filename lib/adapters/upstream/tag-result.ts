@@ -13,12 +13,13 @@ import {
 } from './host-response.ts'
 import type { Finding } from './silent-endpoints.ts'
 
-/** Containerd would end at this host, or may do so with the node's credentials or its own TLS settings. */
+/** The host is up, but only containerd may get further. */
+const isObstructed = ({ failure }: HostResponse) => failure === 'tls' || failure === 'diverted'
+
+/** Containerd would end at this host, or may do so with the node's credentials, its own TLS settings or no destination policy. */
 export function isFinal(response: HostResponse): boolean {
   return (
-    response.status === 200 ||
-    response.failure === 'tls' ||
-    (isRefusal(response) && mayServeContainerd(response))
+    response.status === 200 || isObstructed(response) || (isRefusal(response) && mayServeContainerd(response))
   )
 }
 
@@ -61,6 +62,7 @@ function stateOf(responses: readonly HostResponse[]): TagCheck {
   } as const
   if (final?.failure === 'tls')
     return { state: 'undecided', problem: final.problem ?? 'the TLS handshake failed' }
+  if (final?.failure === 'diverted') return { ...late(final.problem ?? ''), isDiverted: true }
   if (final?.digest !== undefined) {
     if (responses.some(isRefusal)) return { ...refused, isServedLater: true }
     return { state: 'served', digest: final.digest, head: final.head }
@@ -103,7 +105,8 @@ export interface Attempt {
 }
 
 export const hasResponse = ({ response }: Pick<Attempt, 'response'>): boolean =>
-  (typeof response?.status === 'number' && !response.isTimeout) || response?.failure === 'tls'
+  response !== undefined &&
+  ((typeof response.status === 'number' && !response.isTimeout) || isObstructed(response))
 
 /** The host whose page would end any pull, whatever its credentials. */
 export function hostWithPage(attempts: readonly Attempt[]): UpstreamHost | undefined {

@@ -76,6 +76,7 @@ function observationOf(result: TagCheck | Availability): HealthObservation {
     case 'missing':
       return { state: 'up', isShallow: true }
     default:
+      if ('isDiverted' in result) return { state: 'up', isShallow: true }
       return 'lacksRoute' in result
         ? { state: 'containerd-only', reason: result.problem }
         : { state: 'unknown' }

@@ -44,6 +44,8 @@ export type TagCheck = {
       readonly isLate?: true
       /** Every host has failed for Starling, but one responds to containerd. */
       readonly lacksRoute?: true
+      /** A host leads to a destination that the policy forbids. */
+      readonly isDiverted?: true
     }
 )
 

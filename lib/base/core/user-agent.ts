@@ -19,6 +19,13 @@ export function isContainerd2OrLater(userAgent: string | undefined): boolean {
   return isAtLeast(userAgent, [2, 0, 0])
 }
 
+/** Whether the client restricts the address classes of redirects. The series 2.1 and 2.2 ended before that policy. */
+export function hasDestinationPolicy(userAgent: string | undefined): boolean {
+  const isIn = (minor: number, patch: number) =>
+    isAtLeast(userAgent, [2, minor, patch]) && !isAtLeast(userAgent, [2, minor + 1, 0])
+  return isIn(0, 15) || isIn(3, 9) || isAtLeast(userAgent, [2, 4, 4])
+}
+
 function isAtLeast(userAgent: string | undefined, version: readonly [number, number, number]): boolean {
   const match = /^containerd\/v?(\d{1,4})\.(\d{1,4})\b(?:\.(\d{1,4}))?/.exec(userAgent ?? '')
   if (match === null) return false

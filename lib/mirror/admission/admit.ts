@@ -69,9 +69,10 @@ function* admitOpen(pull: OpenPull): Open<TagDecision> {
 /** Rule 2 for an open tag: the decision is `unchecked` if the registry has had its turn, and has failed. */
 function* afterRegistry(pull: OpenPull): Open<TagDecision> {
   const { entry, isUnrestricted } = pull
-  // Even without `private`, a registry that requires credentials decides on a build that was never public.
+  // Even without `private`, a registry that may require credentials decides on a build that was never public.
   function* mayReplace(check?: TagCheck): Open<boolean> {
-    if (!isUnrestricted || (check !== undefined && check.state !== 'refused')) return true
+    if (!isUnrestricted || (check !== undefined && check.state !== 'refused' && !('isDiverted' in check)))
+      return true
     return (yield* askOpen('publicBy')) !== undefined
   }
   if (entry === 'second' && (yield* mayReplace())) return byCluster('failed', undefined)

@@ -11,7 +11,7 @@ import type { Step } from './explain-step.ts'
 /** The facts about a pull that the mirror leaves to the registry, because the image counts as private. */
 export interface Authorization {
   /**
-   * The registry's response to an anonymous request. `downgraded`: it leads from HTTPS to HTTP. `not-requested`: the image is an
+   * The registry's response to an anonymous request. `diverted`: Starling cannot follow it. `not-requested`: the image is an
    * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
    * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
    * `any-pod`: it is down, and `public.duringOutage` is true. `policy`: it blocks the image.
@@ -26,7 +26,7 @@ export interface Authorization {
     | 'blocked'
     | 'policy'
     | 'waiting'
-    | 'downgraded'
+    | 'diverted'
     | 'not-requested'
     | 'unknown'
   /** The refusing host, if it is not the registry itself. */
@@ -223,8 +223,11 @@ function authorizedPlan(
         'credentials-required',
         `${mirror ?? registry} ${isHeld ? '' : 'lacks the image, or '}requires credentials from the pod's imagePullSecrets`,
       )
-    case 'downgraded':
-      return result(authorized, `the image counts as private, because ${registry} leads from HTTPS to HTTP`)
+    case 'diverted':
+      return result(
+        authorized,
+        `the image counts as private, because ${registry} leads to a forbidden destination`,
+      )
     default:
       return isHeld ? result(authorized, `once ${registry} has authorized it, ${plan.verdict}`) : plan
   }

@@ -3,6 +3,7 @@ import type { ImageProbe, ManifestName } from '../../adapters/upstream/registry-
 import { probeWaitMs } from '../../adapters/upstream/upstream-reach.ts'
 import { advice } from '../../base/core/advice.ts'
 import { isDigest } from '../../base/core/digest.ts'
+import { diversionFix } from '../../base/core/diversion.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'
 import { stopsLookups } from '../../base/core/rate-limit.ts'
 import { type Reference, tryParseReference } from '../../base/core/reference.ts'
@@ -170,14 +171,10 @@ export async function explainPrivate(
   }
   const secretFix = 'give the pod a valid pull secret; without one, containerd may report "not found"'
   if (mode === 'list') return result('good', who, 'refused', secretFix)
-  if (probe?.downgrade !== undefined) {
-    const text = `Starling cannot verify that it is public: it follows no redirect or token realm from HTTPS to ${probe.downgrade}`
-    return result(
-      'warning',
-      text,
-      'downgraded',
-      `serve ${probe.downgrade} over HTTPS, or ${publishingFix(name)}`,
-    )
+  const diverted = diversionFix(probe?.problem)
+  if (diverted !== undefined) {
+    const text = `Starling cannot verify that it is public: ${probe?.problem}`
+    return result('warning', text, 'diverted', `${diverted}, or ${publishingFix(name)}`)
   }
   if (probe?.result === 'given') return result('good', who, 'served')
   if (probe?.result === 'missing') return result('bad', who, 'missing', sharingFix(name))

@@ -1,8 +1,9 @@
 import { isRateLimit } from '../../adapters/upstream/classify.ts'
-import { mirrorOf } from '../../adapters/upstream/host-response.ts'
+import { diversionIn, mirrorOf } from '../../adapters/upstream/host-response.ts'
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import type { ExplainView, TransferView } from '../../base/core/activity-view.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
+import { blockedPullFix } from '../../base/core/diversion.ts'
 import type { StepCode } from '../../base/core/explain-codes.ts'
 import { limitFix } from '../../base/core/rate-limit.ts'
 import type { Reference } from '../../base/core/reference.ts'
@@ -48,9 +49,14 @@ export async function explainUpstream(
   const request = { repository, reference: digest ?? tag, method } as const
   const responses = await within(timeoutMs, registryClient.requestManifest(registry, request)).catch(() => [])
   const statuses = responses.map(({ status }) => status)
-  // Containerd follows a downgrade, so its result is unknown.
-  if (statuses.length === 0 || statuses.includes(200) || responses.some(({ downgrade }) => downgrade))
-    return undefined
+  if (statuses.length === 0 || statuses.includes(200)) return undefined
+  const diversion = diversionIn(responses)
+  if (diversion !== undefined)
+    return {
+      step: { step: 'fallback', state: 'warning', code: 'registry-error', text: diversion },
+      verdict: `a pull here needs ${registry}, and fails if containerd enforces its destination policy`,
+      fix: blockedPullFix(diversion),
+    }
   const text = responses
     .map(({ host, status }) => `${URL.parse(host.url)?.host} ${describeStatus(status)}`)
     .join('; ')

@@ -115,7 +115,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   }
   if (reference === undefined || outcome === 'cluster' || !hasFallback || !asksMirror) return view
   // The verdict already contains the registry's response.
-  const isAnswered = ['downgraded', 'namespaces', 'any-pod'].includes(authorization?.response ?? '')
+  const isAnswered = ['diverted', 'namespaces', 'any-pod'].includes(authorization?.response ?? '')
   if (outcome === 'fails' || outcome === 'bypassed' || isAnswered) return view
   const refusal = await explainUpstream(reference, sources, sources.transfers.recent())
   if (refusal === undefined) return view

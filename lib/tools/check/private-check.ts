@@ -1,5 +1,6 @@
 import { registryUrl } from '../../adapters/hosts-toml/configured-hosts.ts'
 import { unknownHostsProblem } from '../../adapters/hosts-toml/upstream-hosts.ts'
+import { diversionIn } from '../../adapters/upstream/host-response.ts'
 import { obstructionAdvice } from '../../adapters/upstream/obstruction-advice.ts'
 import type { RegistryClient } from '../../adapters/upstream/registry-client.ts'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
@@ -188,6 +189,6 @@ async function probe(registry: string, client: RegistryClient, image: ImageView 
   return {
     isOpen: open.length > 0,
     bypass: open.find(({ url }) => !isRegistryItself(registry, url))?.url,
-    failure: hasResponded ? undefined : [...new Set(reasons)].join(', '),
+    failure: hasResponded ? undefined : (diversionIn(responses) ?? [...new Set(reasons)].join(', ')),
   }
 }

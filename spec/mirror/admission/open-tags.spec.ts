@@ -76,6 +76,7 @@ table('at the second entry', { entry: 'second', isUnrestricted: true }, [
   [{ isUnrestricted: false }, 'unchecked'],
   [{ check: down }, 'unchecked'],
   [{ check: refused }, 'registry'],
+  [{ check: { ...undecided, isLate: true, isDiverted: true } }, 'registry'],
   [{ check: refused, publicBy: 'served' }, 'unchecked'],
   [{ check: refused, publicBy: 'served', hasUntriedCredentials: true }, 'registry'],
   [{ check: refused, publicBy: 'served', hasUntriedCredentials: true, mayRetry: false }, 'unchecked'],

@@ -21,6 +21,7 @@ describe('starling check for private images', () => {
   const server = createServer(({ url = '' }, response) => {
     requests++
     if (url.includes('/sso/')) response.writeHead(200, { 'content-type': 'text/html' })
+    else if (url === '/v2/project/') response.writeHead(404)
     else if (url.includes('/busy/')) response.writeHead(429)
     else if (url.includes('/open/'))
       response.writeHead(200, { 'content-type': mediaTypes.ociIndex, 'docker-content-digest': digest })
@@ -151,6 +152,23 @@ describe('starling check for private images', () => {
     const itself = '{endpoint: ["https://a.test"]}'
     assert.match(await said('private: [a.test]', itself), /^PRIVATE_UNVERIFIED .*a\.test .*spelling/)
     assert.match(await said('private: credentials', itself), /^PRIVATE_UNVERIFIED .*a\.test .*HTTPS_PROXY/)
+  })
+
+  it("accepts an endpoint with a project's path, where a registry has no API root", async () => {
+    for (const setting of ['[a.test]', 'credentials'])
+      assert.match(await said(`private: ${setting}`, `{endpoint: ["${endpoint}/v2/project"]}`), /^ok [^\n]*$/)
+  })
+
+  it('names a token realm that the destination policy forbids', async (t) => {
+    const challenge = { 'www-authenticate': `Bearer realm="${endpoint}/token"` }
+    await using proxy = createServer((_, response) => response.writeHead(401, challenge).end())
+    await once(proxy.listen(0, address), 'listening')
+    process.env.HTTP_PROXY = `http://${address}:${(proxy.address() as AddressInfo).port}`
+    t.after(() => delete process.env.HTTP_PROXY)
+    assert.match(
+      await said('private: credentials', '{endpoint: ["http://a.test"]}'),
+      /^PRIVATE_UNVERIFIED .*token realm to E \(a loopback address\).* replace http:\S+ with an HTTPS address/,
+    )
   })
 
   it("warns if containerd's hosts are unknown", async () => {
