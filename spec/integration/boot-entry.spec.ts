@@ -6,6 +6,7 @@ import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { withoutBootKeys } from '../../lib/cluster/trust/boot-keys.ts'
 import { createBootKeys } from '../support/boot-entry.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
+import { type ContainerdRelease, enforcesDestinations } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { beyondGate, testedReleases } from '../support/scope.ts'
@@ -14,6 +15,10 @@ import { type BootLab, type NewNode, startBootLab, waiting } from './boot-lab.ts
 import { registry, skipLab } from './containerd-lab.ts'
 
 const releases = await testedReleases()
+
+/** With a destination policy, the entry's advice replaces each error of the registry that has no status. */
+const adviceOr = (release: ContainerdRelease, error: RegExp, advice: RegExp) =>
+  enforcesDestinations(release) ? new RegExp(`starling: the registry has failed.*${advice.source}`) : error
 
 describe('the boot entry', { skip: skipLab || skipWithoutNamespaces() }, () => {
   let boot: BootLab
@@ -79,7 +84,7 @@ describe('the boot entry', { skip: skipLab || skipWithoutNamespaces() }, () => {
       ] as const)
         it(`shows ${fault} on the new node`, { skip: beyondGate }, async () => {
           await using broken = await boot.addNewNode(release, undefined, env)
-          await assert.rejects(broken.pull(`${registry}/open/absent:1`), error)
+          await assert.rejects(broken.pull(`${registry}/open/absent:1`), adviceOr(release, error, /DNS, CAs/))
         })
 
       it('leaves a private image to the registry with a public-only key', async (t) => {

@@ -1,6 +1,7 @@
 import { existsSync, globSync, rmSync } from 'node:fs'
 import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, delimiter, join } from 'node:path'
+import { hasDestinationPolicy } from '../../lib/base/core/user-agent.ts'
 import { onEarlyExit, type RunOptions, runOrFail, runToEnd } from './processes.ts'
 import { findProgram } from './requirements.ts'
 import { installationFailed, mayFetch, testCache } from './test-cache.ts'
@@ -16,6 +17,9 @@ export interface ContainerdRelease {
   /** For the `skip` option of a test: why this version is unavailable. */
   readonly skip: string | false
 }
+
+export const enforcesDestinations = ({ version }: Pick<ContainerdRelease, 'version'>) =>
+  hasDestinationPolicy(`containerd/${version}`)
 
 /** The Debian suite for each series. If a suite has moved to a newer version, that version is tested, with a warning. */
 const suites: readonly (readonly [series: string, suite: string])[] = [
