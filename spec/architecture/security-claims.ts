@@ -172,6 +172,12 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     'A failed transfer resumes': ['integration/transfer-faults'],
     "A peer's responses never reach containerd, and peers get no credentials": ['integration/peer-responses'],
   },
+  'malicious-registries': {
+    'A registry leads only to public addresses and its own class': [
+      'adapters/upstream/destination-policy',
+      'adapters/upstream/diversions',
+    ],
+  },
   'tags-and-digests': {
     'Manifests with external URLs are refused': ['integration/peer-responses'],
   },

@@ -18,3 +18,5 @@ export function diversionFix(problem = ''): string | undefined {
 /** The fix if containerd has failed too. */
 export const blockedPullFix = (problem: string) =>
   `${diversionFix(problem)}, or set containerd's enforce_destination_policy and enforce_local_pull_destination_policy to false`
+
+export const blockedPullCause = (problem: string) => `${problem}; ${blockedPullFix(problem)}`

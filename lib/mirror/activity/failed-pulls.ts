@@ -3,6 +3,7 @@ import type { RegistryHealth } from '../../adapters/upstream/registry-health.ts'
 import type { TagName } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
+import { blockedPullCause } from '../../base/core/diversion.ts'
 import type { Miss } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { ListPods } from '../../base/core/pods.ts'
@@ -38,7 +39,7 @@ export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>,
   readonly listPods: ListPods | undefined
   readonly health: Pick<RegistryHealth, 'list'>
   readonly limitOf?: (registry: string) => RateLimit | undefined
-  /** Finds out whether a rate limit or an outage has failed the download of a part. Never rejects. */
+  /** Finds out whether a rate limit or an outage has failed the download of a part. It resolves with the description of any diversion, and never rejects. */
   readonly checkPart?: (part: RequestedPart, tag: string | undefined) => unknown
   readonly filter: Pick<OfferFilter, 'excludes'>
   readonly clock: Clock
@@ -59,6 +60,8 @@ export type IsRetrying = (name: ManifestName, failedMs: number) => boolean
 
 const limitCause = (registry: string, limit: RateLimit) =>
   `${registry} has ${describeLimit(limit)}; ${limitFix}`
+
+const diversionOf = ({ facts }: Failure) => (facts.step === 'name' ? undefined : facts.diversion)
 
 const textOf = ({ registry, repository, reference }: ManifestName) =>
   `${registry}/${repository}${isDigest(reference) ? '@' : ':'}${reference}`
@@ -137,23 +140,27 @@ export class FailedPulls implements FailureObserver {
     // Starling knows the registry's build only if any pod may pull the cluster's.
     const hasOldBuild =
       pull?.digest !== undefined && this.#options.heldBuilds(pull.name).some((held) => held !== pull.digest)
+    const name = { reference: pull?.name.tag ?? part.digest, ...part }
+    const earlier = this.#failures.peek(textOf(name))
     const facts = {
       step: part.isManifest ? 'manifest' : 'layer',
       registry: part.registry,
       isHeld,
       hasOldBuild,
       isInOutage: this.#isDown(part.registry),
+      // Containerd reports its error before the next check has ended.
+      diversion: earlier && diversionOf(earlier),
     } as const
-    const name = { reference: pull?.name.tag ?? part.digest, ...part }
     // The layers of one attempt fail together.
-    if (part.isManifest || this.#failures.peek(textOf(name))?.part === undefined)
-      void this.#checkPart(part, pull?.name.tag)
+    if (part.isManifest || earlier?.part === undefined) void this.#checkPart(part, pull?.name.tag)
     this.#add(name, { cause, part: part.digest, facts })
     return cause
   }
 
   causeOf(part: RequestedPart): string | undefined {
     const failure = this.#current().find((one) => one.part === part.digest)
+    const diversion = failure && diversionOf(failure)
+    if (diversion !== undefined) return blockedPullCause(diversion)
     return failure && (this.#limitCauseOf(part) ?? failure.cause)
   }
 
@@ -176,15 +183,19 @@ export class FailedPulls implements FailureObserver {
     return this.#current().filter(({ name, atMs }) => !isRetrying?.(name, atMs))
   }
 
-  /** The downloads that have failed during the check keep an outage as their cause after it has ended. */
+  /** The downloads that have failed during the check keep an outage as their cause after it has ended, and get any diversion. */
   async #checkPart(part: RequestedPart, tag: string | undefined): Promise<void> {
     const startedMs = this.#options.clock.wallMs()
-    await this.#options.checkPart?.(part, tag)
-    if (!this.#isDown(part.registry)) return
+    const found = await this.#options.checkPart?.(part, tag)
+    const diversion = typeof found === 'string' ? found : undefined
     for (const failure of this.#failures.values()) {
       const { facts, atMs } = failure
-      if (facts.step !== 'name' && facts.registry === part.registry && atMs >= startedMs)
-        failure.facts = { ...facts, isInOutage: true }
+      if (facts.step === 'name' || facts.registry !== part.registry || atMs < startedMs) continue
+      failure.facts = {
+        ...facts,
+        ...(this.#isDown(part.registry) && { isInOutage: true }),
+        ...(failure.name.repository === part.repository && { diversion }),
+      }
     }
   }
 

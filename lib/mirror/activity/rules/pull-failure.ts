@@ -1,6 +1,7 @@
 // Explains a failed pull to the operator. Unlike the error that a pod sees, this may depend on the cluster's images and pods.
 
 import { advice } from '../../../base/core/advice.ts'
+import { blockedPullFix } from '../../../base/core/diversion.ts'
 import type { Obstacle } from '../../../base/core/lookup.ts'
 import { withoutProxyHint } from '../../../base/core/proxy-hint.ts'
 import { describeLimit, limitFix, type RateLimit, stopsDownload } from '../../../base/core/rate-limit.ts'
@@ -19,6 +20,8 @@ export type FailureFacts = {
       readonly hasOldBuild?: boolean
       /** The registry was down when the download failed. */
       readonly isInOutage?: boolean
+      /** Describes a forbidden redirect that Starling's own request for the part has met. */
+      readonly diversion?: string | undefined
     }
   | {
       readonly step: 'name'
@@ -108,6 +111,10 @@ export function diagnose(
   known: Circumstances = {},
 ): Diagnosis {
   const { registry } = facts
+  const diversion =
+    facts.step === 'name' ? 'isDiverted' in facts.check && facts.check.problem : facts.diversion
+  if (diversion && state !== 'down')
+    return { reason: diversion, fix: blockedPullFix(diversion), needsRegistry: false }
   if (facts.step === 'name' && facts.check.limit !== undefined && state !== 'down')
     return { ...underLimit(facts, facts.check.limit, known), needsRegistry: false }
   const hasFailed = facts.step === 'name' && (facts.check.state === 'down' || 'page' in facts.check)
