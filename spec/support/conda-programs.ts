@@ -9,6 +9,7 @@ import { installationFailed, mayFetch, testCache } from './test-cache.ts'
 const packages = {
   coredns: 'coredns=1',
   etcd: 'etcd=3',
+  gitea: 'gitea=1.25.5',
   helm: 'kubernetes-helm=4',
   helm3: 'kubernetes-helm=3',
   'kube-apiserver': 'kubernetes-server=1.34',
