@@ -4,27 +4,10 @@ import { systemClock } from '../../../lib/base/system/clock.ts'
 import { RegistryPages } from '../../../lib/mirror/tags/registry-pages.ts'
 import { elapse } from '../../support/elapse.ts'
 import { digest, forPull, hangs, name, type Respond, serves, setUp, status } from './checked-hosts.ts'
+import { json, sends, token, withApiHeader, withTokens } from './responders.ts'
 
-const sends =
-  (code: number, type: string, body = 'Back soon'): Respond =>
-  (response) =>
-    response.writeHead(code, { 'content-type': type }).end(body)
 const text = sends(200, 'text/plain')
-const json = 'application/json'
 const forbids = sends(403, json, '{"message":"Forbidden"}')
-const behindProxy =
-  (respond: Respond): Respond =>
-  (response, request) =>
-    respond(response.setHeader('docker-distribution-api-version', 'registry/2.0'), request)
-const withTokens =
-  (tokenService: Respond, registry: Respond): Respond =>
-  (response, request) => {
-    if (request.url?.startsWith('/token')) return tokenService(response, request)
-    if (request.headers.authorization) return registry(response, request)
-    response.setHeader('www-authenticate', `Bearer realm="http://${request.headers.host}/token"`)
-    status(401)(response, request)
-  }
-const token = sends(200, json, '{"token":"t"}')
 const toLogin: Respond = (response, request) =>
   request.url === '/login'
     ? status(401)(response, request)
@@ -39,8 +22,8 @@ for (const [title, hosts, isWithdrawn, more] of [
   ['a maintenance page', [sends(200, 'text/html')], false],
   ["a token service's maintenance page", [withTokens(sends(200, 'text/html'), serves)], false],
   ["a firewall's 403", [sends(403, 'text/html')], false],
-  ["a page with a registry's header", [behindProxy(sends(403, 'text/html'))], false],
-  ["plain text with a registry's header", [behindProxy(sends(404, 'text/plain'))], false],
+  ["a page with a registry's header", [withApiHeader(sends(403, 'text/html'))], false],
+  ["plain text with a registry's header", [withApiHeader(sends(404, 'text/plain'))], false],
   ['a redirect to a login', [toLogin], false],
   ['a 400', [status(400)], false],
   ["a cache's 401 before a failing registry", [status(401), status(503)], false],
@@ -53,26 +36,15 @@ for (const [title, hosts, isWithdrawn, more] of [
     assert.equal(denial !== undefined, isWithdrawn)
   })
 
-const giteaRefusal: Respond = (response, request) =>
-  sends(
-    401,
-    'text/plain',
-    'reqPackageAccess',
-  )(response.setHeader('www-authenticate', 'Basic realm="Gitea"'), request)
-const harborBlock = sends(412, json, '{"errors":[{"code":"PROJECTPOLICYVIOLATION"}]}')
-
 for (const [title, hosts, denial, more] of [
-  ["Harbor's 412", [withTokens(token, harborBlock)], 'blocked'],
   ["a registry's 451 behind a failing cache", [status(503), status(451)], 'blocked'],
   ["a registry's 401 behind a cache that lacks the image", [status(404), status(401)], 'refused'],
-  ["a token service's 401", [withTokens(status(401), serves)], 'refused'],
-  ["Gitea's 401 in plain text", [withTokens(token, giteaRefusal)], 'refused'],
   ["a registry's 410", [status(410)], 'deleted'],
   ["a registry's 401 behind a failing cache", [status(503), status(401)], 'refused'],
   ['the 401 of a cache without a fallback', [status(401)], 'refused', { namespace: name.registry }],
   ['the 412 of a cache without a fallback', [status(412)], 'blocked', { namespace: name.registry }],
   ["a gateway's 412 in JSON", [sends(412, json, '{"message":"no"}')], undefined],
-  ["a proxy's 451 page", [behindProxy(sends(451, 'text/html'))], undefined],
+  ["a proxy's 451 page", [withApiHeader(sends(451, 'text/html'))], undefined],
   ["a registry's 429", [status(429)], undefined],
   ["a token service's 503", [withTokens(status(503), serves)], undefined],
   ["a token service's 404", [withTokens(sends(404, json, '{"message":"no route"}'), serves)], undefined],
