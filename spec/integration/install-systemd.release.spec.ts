@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { copyFile, mkdir } from 'node:fs/promises'
+import { copyFile, mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
@@ -17,6 +17,7 @@ import { releasedBin, skipWithoutReleased } from '../support/released.ts'
 import { bootSystemdHost, type SystemdHost, skipWithoutCgroup2 } from '../support/systemd-host.ts'
 import { findSystemdTree } from '../support/systemd-tree.ts'
 import { tempFolder } from '../support/temp-folder.ts'
+import { environmentFile, proxyUnits, unitText } from '../tools/cluster-installer/proxy-units.ts'
 
 const tree = await findSystemdTree()
 const skip = 'missing' in tree ? tree.missing : skipWithoutNamespaces() || skipWithoutCgroup2()
@@ -115,6 +116,22 @@ describe('starling install on minimal hosts with real systemd', { skip }, () => 
     await npmInstallBoth(current, `node-linux-${process.arch}@${process.versions.node}`)
   })
   after(() => undo.disposeAsync())
+
+  it('systemd gives a service the proxy that a pod reads from its files', async () => {
+    for (const sample of proxyUnits) {
+      const command = 'Type=oneshot\nExecStart=env -0\nStandardOutput=truncate:/run/variables\n'
+      await writeFile(server.pathOf('/run/systemd/system/proxy.service'), unitText(sample) + command)
+      await writeFile(server.pathOf(environmentFile), sample.file ?? '')
+      await server.type(
+        'sh',
+        '-c',
+        'systemctl daemon-reload && systemctl reset-failed && systemctl start proxy',
+      )
+      const variables = (await server.type('cat', '/run/variables')).split('\0')
+      const found = variables.filter((one) => /^\w+_PROXY=/.test(one)).map((one) => one.split(/=(.*)/s, 2))
+      assert.deepEqual(Object.fromEntries(found), sample.expected, sample.title)
+    }
+  })
 
   it('names the one package that Node.js needs and a minimal system lacks', async () => {
     const { code, stderr } = await server.run(['starling', 'version'])

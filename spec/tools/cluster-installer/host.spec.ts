@@ -15,6 +15,7 @@ import { isSharedMount, noContainerd } from '../../../lib/tools/cluster-installe
 import { embeddedTable } from '../../adapters/hosts-toml/k3s-model.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { runInProcess } from '../guards/scene.ts'
+import { environmentFile, proxyUnits, unitText } from './proxy-units.ts'
 
 const pem = (body: string, label = 'CERTIFICATE') =>
   `-----BEGIN ${label}-----\r\n${body}\r\n-----END ${label}-----\n`
@@ -122,19 +123,39 @@ it("finds containerd's proxy in its unit, with systemd's precedence", async () =
   })
 })
 
-const clusterNames = '.svc,.cluster.local,10.42.0.0/16,10.43.0.0/16'
-
-for (const [variables, expected] of [
-  ['HTTPS_PROXY=http://all NO_PROXY=.a.test', `.a.test,${clusterNames}`],
-  ['HTTPS_PROXY=http://all NO_PROXY=.a.test CONTAINERD_NO_PROXY=.b.test', '.b.test'],
-  ['K3S_TOKEN=a', undefined],
-])
-  it(`finds the exceptions that K3s passes to containerd for ${variables}`, async () => {
+for (const sample of proxyUnits)
+  it(`reads ${sample.title} as systemd does`, async () => {
     await using host = await hostWith({
-      ...runBy('k3s.service'),
-      'etc/systemd/system/k3s.service': `Environment=${variables}`,
+      ...runBy('containerd.service'),
+      'etc/systemd/system/containerd.service': unitText(sample),
+      [environmentFile]: sample.file ?? '',
     })
-    assert.equal((await readHostProxy(host.path)).NO_PROXY, expected)
+    assert.deepEqual(await readHostProxy(host.path), sample.expected)
+  })
+
+const clusterNames = '.svc,.cluster.local,10.42.0.0/16,10.43.0.0/16'
+const all = { HTTPS_PROXY: 'http://all' }
+
+for (const [unit, command, variables, expected] of [
+  ['k3s', 'server', 'HTTPS_PROXY=http://all NO_PROXY=.a', { ...all, NO_PROXY: `.a,${clusterNames}` }],
+  ['k3s', 'server', 'NO_PROXY=.a no_proxy=.b', { NO_PROXY: `.a,.b,${clusterNames}` }],
+  ['k3s', 'server', 'HTTPS_PROXY=http://all NO_PROXY=.a CONTAINERD_NO_PROXY=.b', { ...all, NO_PROXY: '.b' }],
+  ['k3s', 'server', 'K3S_TOKEN=a', {}],
+  ['k3s-agent', 'agent', 'HTTPS_PROXY=http://all NO_PROXY=.a', { ...all, NO_PROXY: '.a' }],
+  ['k3s', "agent '--node-name' server", 'HTTPS_PROXY=http://all', all],
+  ['k3s-agent', 'agent', 'HTTPS_PROXY=http://all CONTAINERD_https_proxy=http://outranked', all],
+  ['k3s-agent', 'agent', 'HTTPS_PROXY=http://all CONTAINERD_HTTPS_PROXY=', {}],
+  ['rke2-server', 'server', 'CONTAINERD_HTTPS_PROXY=http://all', { ...all, NO_PROXY: clusterNames }],
+  ['k0sworker', 'worker', 'HTTPS_PROXY=http://other CONTAINERD_HTTPS_PROXY=http://all', all],
+  ['k0scontroller', 'controller', 'CONTAINERD_https_proxy=http://all', all],
+  ['containerd', 'server', 'HTTPS_PROXY=http://all CONTAINERD_HTTPS_PROXY=http://ignored', all],
+] as const)
+  it(`finds the proxy that containerd gets from the command ${command} of ${unit} with ${variables}`, async () => {
+    await using host = await hostWith({
+      ...runBy(`${unit}.service`),
+      [`etc/systemd/system/${unit}.service`]: `Environment=${variables}\nExecStart=/bin/program \\\n  ${command} \\\n`,
+    })
+    assert.deepEqual(await readHostProxy(host.path), expected)
   })
 
 it('finds the proxy that RKE2 passes to containerd, and none without a service', async () => {
@@ -144,7 +165,7 @@ it('finds the proxy that RKE2 passes to containerd, and none without a service',
       'EnvironmentFile=-/etc/default/%N\nEnvironmentFile=-/etc/missing',
     'etc/default/rke2-agent': "HTTPS_PROXY=http://all\nCONTAINERD_HTTPS_PROXY='http://pulls'\nRKE2_TOKEN=a\n",
   })
-  assert.deepEqual(await readHostProxy(host.path), { HTTPS_PROXY: 'http://pulls', NO_PROXY: clusterNames })
+  assert.deepEqual(await readHostProxy(host.path), { HTTPS_PROXY: 'http://pulls' })
   await using other = await hostWith(runBy('runtime'))
   assert.deepEqual(await readHostProxy(other.path), {})
 })

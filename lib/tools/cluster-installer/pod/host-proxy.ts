@@ -3,9 +3,9 @@
 
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { parseEnv } from 'node:util'
 import { proxyVariables } from '../../../base/system/host-proxy-file.ts'
 import { onHost } from './host-files.ts'
+import { assignmentsIn, valuesOf, variablesIn, wordsIn } from './systemd-syntax.ts'
 
 /** In the order of their precedence. */
 const systemdDirs = [
@@ -16,7 +16,7 @@ const systemdDirs = [
   '/lib/systemd',
 ]
 const maxAncestors = 8
-/** K3s and RKE2 add the cluster's domain and ranges to `NO_PROXY` when they start. These are their defaults. */
+/** A server of K3s or RKE2 adds the cluster's domain and ranges to `NO_PROXY`, and an agent does not. These are their defaults. */
 const clusterExceptions = '.svc,.cluster.local,10.42.0.0/16,10.43.0.0/16'
 
 const readOnHost = (root: string, path: string) => readFile(onHost(root, path), 'utf8').catch(() => undefined)
@@ -34,21 +34,31 @@ export async function readHostProxy(root: string): Promise<Record<string, string
   )
   for (const file of valuesOf(service, 'EnvironmentFile')) {
     const path = file.replace(/^-/, '').replaceAll('%N', unit.replace(/\.service$/, ''))
-    Object.assign(environment, parseEnv((await readOnHost(root, path)) ?? ''))
+    Object.assign(environment, Object.fromEntries(variablesIn((await readOnHost(root, path)) ?? '')))
   }
-  const pick = (prefix: string): Record<string, string> =>
-    Object.fromEntries(
-      proxyVariables.flatMap((name) => {
-        const value = environment[prefix + name] || environment[prefix + name.toLowerCase()]
-        return value ? [[name, value]] : []
-      }),
-    )
-  const common = pick('')
-  if (!/^(?:k3s|rke2)/.test(unit)) return common
-  // K3s and RKE2 pass a variable with this prefix to containerd alone.
-  const own = pick('CONTAINERD_')
-  if (Object.keys({ ...common, ...own }).length === 0) return {}
-  return { ...common, NO_PROXY: [common.NO_PROXY ?? [], clusterExceptions].flat().join(), ...own }
+  const words = valuesOf(service, 'ExecStart').flatMap(wordsIn)
+  const isServer = words.find((word) => word === 'server' || word === 'agent') === 'server'
+  const passed = /^(?:k3s|rke2|k0s)/.test(unit) ? passedToContainerd(environment, isServer) : environment
+  return Object.fromEntries(
+    proxyVariables.flatMap((name) => {
+      const value = passed[name] || passed[name.toLowerCase()]
+      return value ? [[name, value]] : []
+    }),
+  )
+}
+
+/** K3s, RKE2 and k0s start containerd themselves, and remove the prefix `CONTAINERD_` from its variables. */
+function passedToContainerd(environment: NodeJS.Dict<string>, isServer: boolean): NodeJS.Dict<string> {
+  const { NO_PROXY, no_proxy } = environment
+  const hasProxy = Object.keys(environment).some((name) => /_proxy$/i.test(name))
+  const exceptions = {
+    NO_PROXY: [NO_PROXY, no_proxy, clusterExceptions].filter(Boolean).join(),
+    no_proxy: '',
+  }
+  const own = Object.entries(environment)
+    .filter(([name]) => name.startsWith('CONTAINERD_'))
+    .map(([name, value]) => [name.replace('CONTAINERD_', ''), value])
+  return { ...environment, ...(isServer && hasProxy && exceptions), ...Object.fromEntries(own) }
 }
 
 /** The container's shim is one of its ancestors, and stays in the cgroup of containerd's service. */
@@ -62,8 +72,8 @@ async function runtimeUnit(root: string): Promise<string | undefined> {
   return undefined
 }
 
-/** Joins a file of systemd's with its drop-ins, in the order in which they apply. */
-async function readConfig(root: string, name: string): Promise<string> {
+/** Reads a file of systemd's and its drop-ins, in the order in which they apply. */
+async function readConfig(root: string, name: string): Promise<string[]> {
   const listed = await Promise.all(
     systemdDirs.map((dir) => readdir(onHost(root, join(dir, `${name}.d`))).catch(() => [])),
   )
@@ -72,23 +82,5 @@ async function readConfig(root: string, name: string): Promise<string> {
     const versions = await Promise.all(systemdDirs.map((dir) => readOnHost(root, join(dir, path))))
     return versions.find((text) => text !== undefined) ?? ''
   })
-  return (await Promise.all(texts)).join('\n').replaceAll('\\\n', ' ')
-}
-
-/** An empty value discards the earlier ones. */
-function valuesOf(config: string, key: string): string[] {
-  const values = [...config.matchAll(new RegExp(`^[ \\t]*${key}[ \\t]*=(.*)`, 'gm'))].map(([, value = '']) =>
-    value.trim(),
-  )
-  return values.slice(values.lastIndexOf('') + 1)
-}
-
-function assignmentsIn(line: string): string[][] {
-  const words = line.match(/(?:[^\s"']|"[^"]*"|'[^']*')+/g) ?? []
-  return words.map((word) =>
-    word
-      .replaceAll(/"([^"]*)"|'([^']*)'/g, '$1$2')
-      .replaceAll('%%', '%')
-      .split(/=(.*)/s, 2),
-  )
+  return Promise.all(texts)
 }
