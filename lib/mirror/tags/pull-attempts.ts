@@ -123,11 +123,11 @@ export class PullAttempts {
     const waiting = known?.map((pod) => ({ userId: userIdOf(pod), hasFailed: hasFailedPull(pod, name) }))
     const isNewlyLimited = isLimited && !known?.some((pod) => this.#limited.get(registry, secretsOf(pod)))
     const attempts = this.#attemptsOf(name)
-    const users = retryingUsers(attempts, {
-      waiting,
-      isNewlyLimited,
-      nowMs: this.#options.clock.monotonicMs(),
-    })
+    const nowMs = this.#options.clock.monotonicMs()
+    const retried = retryingUsers(attempts, { waiting, isNewlyLimited, nowMs })
+    // If the limit has ended during the back-off, this attempt's secret was refused, and the pod's next one may work.
+    const mayHaveNext = retried && isLimited && known?.some(({ pullSecrets }) => pullSecrets.length > 1)
+    const users = mayHaveNext && !(await this.#options.isStillLimited(name)) ? undefined : retried
     if (users === undefined) this.#step(name, { type: 'withheld', waiting: waiting ?? [], endsAtPage })
     const retrying = isLimited ? known?.filter((pod) => users?.includes(userIdOf(pod))) : undefined
     for (const pod of retrying ?? []) this.#countSecrets(registry, pod, attempts)

@@ -224,6 +224,11 @@ export const quickPodSamples: Readonly<Record<string, readonly Step[]>> = {
     push(web, 1),
     podOf('guest', web, 1, { isBrieflyLimited: true }),
   ],
+  'a pod with a stale and a valid secret outlasts a brief limit': [
+    ...runsWeb,
+    push(web, 1),
+    podOf('bank', web, 1, { hasCredentials: true, hasStaleSecret: true, isBrieflyLimited: true }),
+  ],
   "an outage takes no node's tag back to another namespace's older build": [
     ...runsShop,
     push(shop, 1),
