@@ -10,6 +10,7 @@ import { forEachBounded } from '../../base/core/bounded.ts'
 import { type CheckLine, type CheckResult, ok, warning, wrong } from '../../base/core/check-line.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
+import { diversionFix } from '../../base/core/diversion.ts'
 import type { ImageView, StatusView } from '../../base/core/ops-view.ts'
 import { privateProblemCodes } from '../../base/core/private-problem.ts'
 import { withoutPassword } from '../../base/core/secret-text.ts'
@@ -64,10 +65,10 @@ export async function privateLines(
         await (isAuto ? autoResult(registry, client, ops) : entryResult(name, registry, client, ops)),
       )
   })
-  // A failed probe already has the cause and the fix that the node reports.
-  const hasFailedProbe = results.some(({ code }) => code === 'PRIVATE_UNVERIFIED')
+  // A failed probe already has the cause and the fix that the node reports, unless only the request for an image is diverted.
+  const probed = results.filter(({ code }) => code === 'PRIVATE_UNVERIFIED').map(({ detail }) => diversionFix(detail))
   for (const { reason, detail } of status?.privateProblems ?? [])
-    if (reason !== 'unverified-registry' || !hasFailedProbe)
+    if (reason !== 'unverified-registry' || !probed.includes(diversionFix(detail)))
       results.push(warning(privateProblemCodes[reason], detail))
   const unknownHosts = unknownHostsProblem({ config, registries }, client.registriesWithUnknownHosts())
   if (isAuto && unknownHosts !== undefined) results.push(warning('REGISTRY_HOSTS_UNKNOWN', unknownHosts))
