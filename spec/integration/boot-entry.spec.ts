@@ -16,9 +16,9 @@ import { registry, skipLab } from './containerd-lab.ts'
 
 const releases = await testedReleases()
 
-/** With a destination policy, the entry's advice replaces each error of the registry that has no status. */
+/** With a destination policy, containerd shows only the status of the request for a name, and otherwise the entry's advice. */
 const adviceOr = (release: ContainerdRelease, error: RegExp, advice: RegExp) =>
-  enforcesDestinations(release) ? new RegExp(`starling: the registry has failed.*${advice.source}`) : error
+  enforcesDestinations(release) ? new RegExp(`the registry has failed.*(?:${advice.source})`) : error
 
 describe('the boot entry', { skip: skipLab || skipWithoutNamespaces() }, () => {
   let boot: BootLab
@@ -74,7 +74,9 @@ describe('the boot entry', { skip: skipLab || skipWithoutNamespaces() }, () => {
         await boot.lab.push(`${held.repository}:2`, unheld)
         for (const step of ['/token', '/manifests/2', '/manifests/sha256:']) {
           using _ = boot.respondWith(async (path) => (path.includes(step) ? 429 : undefined))
-          await assert.rejects(node.pull(held.name.replace(/1$/, '2'), pullSecret), /429 Too Many Requests/)
+          const error = /429 Too Many Requests/
+          const expected = step === '/manifests/2' ? error : adviceOr(release, error, /rate limit|429/)
+          await assert.rejects(node.pull(held.name.replace(/1$/, '2'), pullSecret), expected)
         }
       })
 

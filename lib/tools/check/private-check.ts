@@ -66,7 +66,9 @@ export async function privateLines(
       )
   })
   // A failed probe already has the cause and the fix that the node reports, unless only the request for an image is diverted.
-  const probed = results.filter(({ code }) => code === 'PRIVATE_UNVERIFIED').map(({ detail }) => diversionFix(detail))
+  const probed = results
+    .filter(({ code }) => code === 'PRIVATE_UNVERIFIED')
+    .map(({ detail }) => diversionFix(detail))
   for (const { reason, detail } of status?.privateProblems ?? [])
     if (reason !== 'unverified-registry' || !probed.includes(diversionFix(detail)))
       results.push(warning(privateProblemCodes[reason], detail))

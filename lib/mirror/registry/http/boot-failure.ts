@@ -18,8 +18,9 @@ import type { RegistryRequest } from './request.ts'
 
 const limited = 'the registry has failed, and responds 429 Too Many Requests to other nodes'
 const unresolved =
-  "the registry has failed without a status; check the image's name, the pod's imagePullSecrets, and the node's DNS, CAs and proxy. Containerd's log has the error"
-const unserved = "the registry has failed to serve this part of the image. Containerd's log has the error"
+  "the registry has failed without a status; check the image's name, the pod's imagePullSecrets, the registry's rate limit, and the node's DNS, CAs and proxy. Containerd's log has the error"
+const unserved =
+  'the registry has failed to serve this part of the image; check its rate limit, policies and storage'
 
 /**
  * Only the log gets the message and the reason, because they may describe the cluster. The response depends on no image.
