@@ -25,8 +25,8 @@ export const revoked = { ...shop, secrets: { pull: secrets.expired } }
 
 export interface PodSpec {
   readonly namespace: string
-  /** The kubelet tries each in turn. A secret's name stays the same when its content changes. */
-  readonly secrets?: Readonly<Record<string, PullSecret>>
+  /** The kubelet tries each in turn. A secret's name stays the same when its content changes. An undefined one does not exist. */
+  readonly secrets?: Readonly<Record<string, PullSecret | undefined>>
   readonly policy?: 'Always' | 'IfNotPresent'
 }
 
@@ -97,7 +97,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack, env: Readonly<R
     /** Returns the ID of the image with which the pod has started, or `failed`. */
     async function attempt(): Promise<string> {
       const errors = []
-      const logins = Object.values(own)
+      const logins = Object.values(own).filter((secret) => secret !== undefined)
       for (const secret of logins.length > 0 ? logins : [undefined]) {
         const result = await pull(node, image, secret)
         if (isPulled(result)) return run().then(() => result)

@@ -34,6 +34,47 @@ describe('private images beside a containerd without Starling', { skip: skipPref
   const pulls = async (node: LabNode, name: string, secret: PullSecret = secrets.valid) =>
     isPulled(await world.pull(node, name, secret))
 
+  describe('the reports of a failing pull', () => {
+    const failureOf = (node: LabNode, name: string) =>
+      world.until(`${name} is failing for a pod`, async () => {
+        const { problemDetails } = await node.starling.ops<StatusView>('status')
+        return problemDetails.find(({ images, pods }) => pods && images?.includes(name))
+      })
+
+    for (const scheme of ['Basic', 'Bearer'] as const)
+      it(`name a pull secret that does not exist, with ${scheme} authentication`, async () => {
+        const { name } = await world.push(`missing/${scheme.toLowerCase()}`, { ...privateRules, scheme })
+        using pod = world.schedule(world.first, name, { ...shop, secrets: { typo: undefined } })
+        assert.equal(await pod.start(), false)
+        assert.match(
+          (await failureOf(world.first, name))?.fix ?? '',
+          /create it if it does not exist.*shop\/typo/,
+        )
+      })
+
+    it('promise no start while the registry limits only the manifest, and name a fix that works', async () => {
+      const { second, control } = world
+      const { name, set } = await world.runInShop('manifest/app')
+      set({ quota: 429, hasQuotaForAll: true })
+      using pod = world.schedule(second, name, shop)
+      assert.deepEqual([await pulls(control, name), await pod.start()], [false, false])
+      assert.ok(pod.status().includes(`${registry} does not serve the manifest`), pod.status())
+      await shows(second, name, 'manifest-unserved')
+      const { outcome, fix } = await world.explain(second, name)
+      assert.equal(outcome, 'fails')
+      for (const text of [fix, (await failureOf(second, name))?.fix])
+        assert.ok(text?.includes(`outage ${registry}`), text)
+      await second.starling.cli('outage', registry)
+      try {
+        await shows(second, name, 'namespaces')
+        assert.ok(await pod.start())
+      } finally {
+        set({})
+        await second.starling.cli('outage', registry, '--end')
+      }
+    })
+  })
+
   describe('a standalone host', () => {
     it('gets none in an outage or under a rate limit, like a containerd without Starling', async () => {
       const { host, control } = world

@@ -81,6 +81,7 @@ for (const release of skipLab ? [] : await testedReleases()) {
     it("pulls the installer's test image without a registry, and leaves nothing behind", async () => {
       assert.deepEqual(await verifyInstallation(), { outcome: 'pulled' })
       for (const { containerd, starling } of lab.nodes) {
+        assert.match((await starling.cli('explain', '--last')).stdout, /^no pulls/)
         for (const kind of ['images', 'content', 'leases'])
           assert.equal(await containerd.ctr(kind, 'ls', '-q'), '')
         assert.doesNotMatch(await containerd.ctr('snapshots', '--snapshotter=native', 'ls'), /sha256/)

@@ -131,7 +131,9 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     assert.ok(await pulls(world.host, missing.name))
     assert.equal(await pulls(world.second, refused.name), false)
     await isReported(refused.name)
-    assert.ok(await reports(world.host, 'IMAGE_WITHDRAWN', missing.name))
+    assert.ok(
+      await reports(world.host, 'IMAGE_WITHDRAWN', `${missing.name}, which the registry no longer has`),
+    )
     for (const image of [missing, refused]) image.set({})
     for (const node of nodes) {
       for (const { name } of [missing, refused])

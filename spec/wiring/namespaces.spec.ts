@@ -94,6 +94,43 @@ it('pods that fail for one reason on several nodes share one entry, whose fix na
     assert.equal((await b.cli('status', ...flags)).output.replace(/\s+/g, ' ').split(reason).length, 2)
 })
 
+for (const status of [429, 503])
+  it(`no report promises a private image whose manifest gets a ${status}, until an outage is declared`, async (t) => {
+    const { registry } = cluster
+    const image = await cluster.seed(a, 'private/*:1')
+    using running = a.schedule(image, 'shop')
+    running.start()
+    const outlook = async () => (await b.view.listImages({ search: image.name })).items[0]?.withoutRegistry
+    await becomes(async () => (await outlook())?.reason, 'namespaces')
+    using _ = registry.intercept(({ method, url = '', headers }, response) => {
+      if (method === 'GET' && url.includes('/manifests/') && headers.authorization)
+        response.writeHead(status).end()
+    })
+    using pod = b.schedule(image, 'shop')
+    await assert.rejects(b.containerd.pull(image.name, { credentials }), /424/)
+    pod.fail(image.name)
+
+    const { pullable, remedy } = (await outlook()) ?? {}
+    const { outcome, fix } = await b.view.explain(image.name)
+    const counted = (await b.view.outage?.())?.notReady.find(({ reference }) => reference === image.name)
+    const failure = b.view.status().problemDetails.find(({ images }) => images?.includes(image.name))
+    assert.deepEqual([pullable, outcome], [false, 'fails'])
+    for (const text of [remedy, fix, counted?.fix, failure?.fix])
+      assert.match(text ?? '', /outage registry\.test/)
+
+    t.after(() => b.run('outage', registry.host, '--end'))
+    await b.run('outage', registry.host)
+    assert.equal((await outlook())?.pullable, true)
+    assert.notEqual((await b.view.explain(image.name)).outcome, 'fails')
+    assert.equal(await b.pull(image, credentials), 'peers')
+  })
+
+it('explain advises adding the registry to a name that has none, unless Docker Hub is mirrored', async () => {
+  const fixFor = async (name: string) => (await b.view.explain(name)).fix ?? ''
+  assert.match(await fixFor('team/model:2'), /begin the name with its registry/)
+  assert.doesNotMatch(await fixFor('docker.io/team/model:2'), /begin the name/)
+})
+
 it('config check, the log and status warn that public.duringOutage: true needs resolveTags: current', async (t) => {
   t.after(() => b.reload({}))
   const warning = /duringOutage: true has no effect for registry\.test/

@@ -14,6 +14,7 @@ import type { OfferFilter } from '../../base/core/reference.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
+import type { HeldImage } from '../access/verdict.ts'
 import { failureCause } from '../admission/reasons.ts'
 import type { FailureObserver } from '../tags/failure-observer.ts'
 import type { RequestedPart } from '../tags/pull-records.ts'
@@ -128,7 +129,7 @@ export class FailedPulls implements FailureObserver {
     return { cause, isMissing: check.state === 'missing' }
   }
 
-  unserved(part: RequestedPart): string {
+  unserved(part: RequestedPart, isLeftToRegistry = false): string {
     const pull = this.#options.pulls.unserved(part)
     const unserved = part.isManifest ? 'the manifest, as after its rate limit' : 'a layer'
     const cause = this.#limitCauseOf(part) ?? `${part.registry} does not serve ${unserved}`
@@ -147,6 +148,7 @@ export class FailedPulls implements FailureObserver {
       registry: part.registry,
       isHeld,
       hasOldBuild,
+      isLeftToRegistry,
       isInOutage: this.#isDown(part.registry),
       // Containerd reports its error before the next check has ended.
       diversion: earlier && diversionOf(earlier),
@@ -162,6 +164,21 @@ export class FailedPulls implements FailureObserver {
     const diversion = failure && diversionOf(failure)
     if (diversion !== undefined) return blockedPullCause(diversion)
     return failure && (this.#limitCauseOf(part) ?? failure.cause)
+  }
+
+  /** Whether the registry has resolved the image's last pull here, and has not served a manifest that the cluster has. */
+  lacksManifest({ registry, repository, reference, digest }: HeldImage): boolean {
+    const { originalsOf } = this.#options
+    return this.#current().some(
+      ({ name, part, facts }) =>
+        facts.step === 'manifest' &&
+        facts.isHeld &&
+        facts.isLeftToRegistry &&
+        part !== undefined &&
+        name.registry === registry &&
+        (name.reference === reference || part === digest) &&
+        [name.repository, ...originalsOf(registry, name.repository)].includes(repository),
+    )
   }
 
   storeChanged(change: StoreChange): void {

@@ -6,7 +6,7 @@ export async function observePull(
   registry: string,
   { target, entry, claim }: LookupQuery,
   lookUp: () => Promise<LookupAnswer>,
-  { pulls, attempts, failures, pages, limits }: TagServices,
+  { pulls, attempts, failures, pages, limits, privateManifests }: TagServices,
 ): Promise<LookupAnswer> {
   const { repository } = target
   if (entry === 'second') failures.registryFailed(registry)
@@ -17,13 +17,17 @@ export async function observePull(
     if (entry === 'first') limits?.pullProceeds(part)
     if (part.isManifest) pulls.manifestRequested(part)
     // The first entry has already tried the peers, and has settled this node's role in the download.
-    if (entry === 'second') return miss(registry, 'registry-failed', failures.unserved(part))
+    if (entry === 'second') {
+      const wasLeft = part.isManifest && (await privateManifests?.isLeftToRegistry(part))
+      return miss(registry, 'registry-failed', failures.unserved(part, wasLeft === true))
+    }
     const answer = await lookUp()
     if (answer.found) return answer
     // A repeated claim has no entry either.
     if (entry === undefined && !claim.isSpooled && claim.lost.length === 0) pulls.unserved(part)
     // Containerd still tries the registry, but reports only the first host's error for a download.
-    const failure = failures.causeOf(part)
+    const isLeft = answer.miss === 'private-manifest'
+    const failure = failures.causeOf(part) ?? (isLeft ? `${registry} does not serve the manifest` : undefined)
     return failure === undefined ? answer : { failure, ...answer }
   }
   const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }

@@ -109,6 +109,17 @@ export function obstacleOf(
   }
 }
 
+/**
+ * The next step if a registry resolves a private image's name, but does not serve its manifest. That is no proof of an outage.
+ * @param opensInOutage whether a declaration would let the cluster serve the image
+ */
+export function unservedManifestFix(registry: string, opensInOutage: boolean): string {
+  const check = `check the policies, the rate limit and the storage of ${registry}`
+  return opensInOutage
+    ? `${check}; if it is at fault, run ${advice.command(`outage ${registry}`)}, so that peers serve the image`
+    : check
+}
+
 /** The operator's next step for a waiting pod that has a record. */
 export function adviceOn(name: PulledName, decision: OutageDecision): string | undefined {
   const obstacle = decision.state === 'no-pod' ? undefined : obstacleOf(name, decision)

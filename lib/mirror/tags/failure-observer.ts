@@ -12,8 +12,11 @@ export interface FailureObserver {
   resolved(name: ManifestName): void
   /** Records a name that no host has resolved. `isMissing` means that containerd's own "not found" is right. Never rejects. */
   unresolved(name: ManifestName, miss: Miss): Promise<{ cause: string; isMissing: boolean }>
-  /** Records a manifest or blob that the registry has not served, and returns the cause. */
-  unserved(part: RequestedPart): string
+  /**
+   * Records a manifest or blob that the registry has not served, and returns the cause.
+   * @param isLeftToRegistry see `PrivateManifests`
+   */
+  unserved(part: RequestedPart, isLeftToRegistry: boolean): string
   /** The cause of a recent failure to download the part. */
   causeOf(part: RequestedPart): string | undefined
 }

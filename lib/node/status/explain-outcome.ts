@@ -14,7 +14,8 @@ export interface Authorization {
    * The registry's response to an anonymous request. `diverted`: Starling cannot follow it. `not-requested`: the image is an
    * import that is not shared. `namespaces`: the registry is down, and the namespaces that have run the image get it. `blocked`: they would,
    * but for another pod. `waiting`: a pod that has run the image waits for it, and the registry is not known to be down.
-   * `any-pod`: it is down, and `public.duringOutage` is true. `policy`: it blocks the image.
+   * `any-pod`: it is down, and `public.duringOutage` is true. `policy`: it blocks the image. `unserved`: it has authorized
+   * the last pull, but has not served the manifest.
    */
   readonly response:
     | 'served'
@@ -25,6 +26,7 @@ export interface Authorization {
     | 'any-pod'
     | 'blocked'
     | 'policy'
+    | 'unserved'
     | 'waiting'
     | 'diverted'
     | 'not-requested'
@@ -45,7 +47,7 @@ export interface Authorization {
 export interface PullFacts {
   /** Undefined if the query is a bare digest. */
   readonly reference: Reference | undefined
-  readonly found: Pick<WhereView, 'code' | 'verdict'>
+  readonly found: Pick<WhereView, 'code' | 'verdict'> & { readonly query?: string }
   readonly steps: readonly Step[]
   readonly content: ExplainView['content']
   readonly asksMirror: boolean
@@ -137,7 +139,10 @@ function planOf(facts: PullFacts): PullPlan {
     }
   if (rule?.code === 'not-mirrored') {
     const [needs, fix] = [`${registry} is not mirrored`, advice.mirror(registry ?? '*')]
-    return { outcome: facts.asksMirror ? 'registry' : 'bypassed', verdict: needs, fix, needs }
+    const plan = { outcome: facts.asksMirror ? 'registry' : 'bypassed', verdict: needs, fix, needs } as const
+    if (registry !== 'docker.io' || facts.found.query?.includes('docker.io/') !== false) return plan
+    const verdict = `a name without a registry means docker.io, which is not mirrored`
+    return { ...plan, verdict, fix: `begin the name with its registry, or for Docker Hub, ${fix}` }
   }
   if (!facts.asksMirror) {
     const needs = 'containerd does not use this mirror'
@@ -187,6 +192,12 @@ function authorizedPlan(
   switch (response) {
     case 'policy':
       return { outcome: 'fails', verdict: `a pull here fails: ${registry} blocks the image`, fix }
+    case 'unserved':
+      return {
+        outcome: 'fails',
+        verdict: `a pull here fails: ${registry} resolves the name, but does not serve the manifest`,
+        fix,
+      }
     case 'not-requested':
       return result('credentials-required', 'this import is not shared, because public.imports is false')
     case 'namespaces': {

@@ -10,7 +10,7 @@ import { type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { within } from '../../base/system/within.ts'
 import type { ImageReason } from '../../mirror/access/rules/image-access.ts'
-import { adviceOn, outageProofs as proofs } from '../../mirror/admission/reasons.ts'
+import { adviceOn, outageProofs as proofs, unservedManifestFix } from '../../mirror/admission/reasons.ts'
 import type { Authorization } from './explain-outcome.ts'
 import { type Step, stepsOf } from './explain-step.ts'
 import { outlookDetails } from './outage-outlook.ts'
@@ -121,10 +121,11 @@ export async function explainPrivate(
   }
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))
   const hasSecondEntry = access?.hasSecondEntry?.(registry) === true
-  const inOutage =
-    held !== null && isDigest(held)
-      ? tags.namespaces.inOutage({ ...name, digest: held }, hasSecondEntry)
-      : undefined
+  const image = held !== null && isDigest(held) ? { ...name, digest: held } : undefined
+  const inOutage = image && tags.namespaces.inOutage(image, hasSecondEntry)
+  const isDeclared = tags.declarations.has(registry)
+  if (image && tags.failures.lacksManifest(image) && !(isDeclared && inOutage?.isOpen))
+    return result('bad', who, 'unserved', unservedManifestFix(registry, inOutage?.isOpen === true))
   if (isAlone && inOutage?.reason === 'public-during-outage')
     return result('warning', `${anyPod}: ${proofs['no-endpoint']}`, 'any-pod')
   if (isAlone && inOutage?.reason === 'namespaces')
@@ -140,7 +141,6 @@ export async function explainPrivate(
       : undefined
   const outage = probe?.cause === 'rate-limit' ? undefined : probe?.problem
   const waiting = await deciding
-  const isDeclared = tags.declarations.has(registry)
   const isFailing = isDown || isLimited() || isDeclared || wasPublic || probe?.cause === 'down'
   if (waiting?.state === 'served' && waiting.namespaces.length === 0)
     return { ...result('warning', `${anyPod}: ${proofs[waiting.proof]}`, 'any-pod'), outage }

@@ -8,7 +8,7 @@ import { createLru } from '../../base/core/lru.ts'
 import type { ImageView, NodeView, Page } from '../../base/core/ops-view.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 import { upTo } from '../../base/system/within.ts'
-import { imageAccess } from '../../mirror/access/rules/image-access.ts'
+import { type ImageAccess, imageAccess } from '../../mirror/access/rules/image-access.ts'
 import type { HeldImage } from '../../mirror/access/verdict.ts'
 import { isSharedTag } from '../../mirror/admission/references.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -55,6 +55,8 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
     return `only the registry resolves this tag; pull by digest, or ${advice.set({ resolveTags: 'current' })}`
   },
   'tag-disputed': 'nodes hold different images under this tag; pull by digest, or see disputedTags',
+  'manifest-unserved':
+    'its pull fails here, because its registry resolves the name but does not serve the manifest, which counts as no outage',
   'no-holder': 'no live node holds it',
   incomplete: "no node serves all of its layers for this node's platform",
 }
@@ -125,6 +127,7 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
         (parts.isComplete(image, network) ?? (item.local && item.wholeCount ? true : undefined))
       if (isComplete === undefined) return item
       if (!isComplete) obstacle ??= 'incomplete'
+      if (needsDeclaration(image, access, network)) obstacle ??= 'manifest-unserved'
       const reason = obstacle ?? access.reason
       const { mode } = settings.current().config.access
       const lacksEvidence = mode !== 'list' && (reason === 'private' || reason === 'unverified')
@@ -134,6 +137,7 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
         detail: outlookDetails[reason],
         ...(obstacle && {
           remedy: remedyOf(obstacle, settings.current().config, {
+            registry: item.registry,
             reference: item.reference,
             hasSecondEntry: hasSecondEntry(image, sources),
             isUnserved: parts.isUnserved(image),
@@ -180,6 +184,12 @@ const hasSecondEntry = ({ registry }: HeldImage, { settings }: OutlookSources) =
 
 const accessInOutage = (image: HeldImage, { tags }: PeerNetwork, sources: OutlookSources) =>
   tags.namespaces.inOutage(image, hasSecondEntry(image, sources))
+
+/** The cluster serves a private image only in an outage, and a registry that still resolves its name is not down. */
+const needsDeclaration = (image: HeldImage, { reason }: ImageAccess, { tags }: PeerNetwork) =>
+  (reason === 'namespaces' || reason === 'public-during-outage') &&
+  tags.failures.lacksManifest(image) &&
+  !tags.declarations.has(image.registry)
 
 function isHeld(
   { registry, repository, reference, digest }: HeldImage,

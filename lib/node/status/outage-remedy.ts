@@ -4,8 +4,10 @@ import type { NodeConfig } from '../../base/core/config.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
 import { missingLayersFix } from '../../base/core/repair.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
+import { unservedManifestFix } from '../../mirror/admission/reasons.ts'
 
 interface RemedyFacts {
+  readonly registry: string
   readonly reference: string
   readonly hasSecondEntry: boolean
   /** See `PullParts.isUnserved`. */
@@ -18,13 +20,15 @@ interface RemedyFacts {
 export function remedyOf(
   reason: NonNullable<ImageView['withoutRegistry']>['reason'],
   config: NodeConfig,
-  { reference, hasSecondEntry, isUnserved, problem }: RemedyFacts,
+  { registry, reference, hasSecondEntry, isUnserved, problem }: RemedyFacts,
 ): string {
   switch (reason) {
     case 'import-not-shared':
       return `${advice.set({ 'public.imports': true })}, which makes all imports public`
     case 'blocked':
       return 'deploy another build, or lift the block in the registry'
+    case 'manifest-unserved':
+      return unservedManifestFix(registry, true)
     case 'unverified':
       return problem === undefined
         ? `if this persists, run ${advice.command(`explain ${reference}`)}`

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { UpstreamView } from '../../../lib/base/core/activity-view.ts'
 import { miss } from '../../../lib/base/core/lookup.ts'
 import { OfferFilter } from '../../../lib/base/core/reference.ts'
 import type { FailedPulls } from '../../../lib/mirror/activity/failed-pulls.ts'
@@ -158,10 +159,47 @@ for (const [title, pattern] of [
       }
   })
 
+it('knows that a registry lacks a held manifest only for that image, and until the cluster resolves its name', () => {
+  const [digest, other] = [fakeDigest('manifest'), fakeDigest('other')]
+  const image = { ...name, digest }
+  function after({ isHeld = true, isLeft = true, state = 'up' as UpstreamView['state'] } = {}) {
+    const pull = { name: { registry, repository: 'app', tag: '1' } } as TagPull
+    const changes = { pulls: { unserved: () => pull }, originalsOf: () => ['original'] }
+    const failures = failuresWith(refused, isHeld, { state }, changes)
+    failures.unserved({ registry, repository: 'app', digest, isManifest: true }, isLeft)
+    return failures
+  }
+  for (const [changes, expected] of [
+    [{}, true],
+    [{ repository: 'original' }, true],
+    [{ digest: other }, true],
+    [{ reference: '2' }, true],
+    [{ reference: '2', digest: other }, false],
+    [{ repository: 'other' }, false],
+    [{ registry: 'other.test' }, false],
+  ] as const)
+    assert.equal(after().lacksManifest({ ...image, ...changes }), expected, JSON.stringify(changes))
+  for (const facts of [{ isHeld: false }, { isLeft: false }])
+    assert.equal(after(facts).lacksManifest(image), false, JSON.stringify(facts))
+  // A registry also counts as down after the cluster has served a private pull in a declared outage.
+  const failures = after({ state: 'down' })
+  assert.equal(failures.lacksManifest(image), true)
+  assert.match(failures.problems()[0]?.fix ?? '', /outage r\.test/)
+  failures.resolved(name)
+  assert.equal(failures.lacksManifest(image), false)
+})
+
+it('advises no declared outage if that would serve no private image', () => {
+  const repositoryOf = () => ({ isPrivate: true, tags: [], isClosedInOutage: true })
+  const failures = failuresWith(refused, true, {}, { repositoryOf })
+  failures.unserved({ ...name, digest: fakeDigest('manifest'), isManifest: true }, true)
+  assert.match(failures.problems()[0]?.fix ?? '', /^Check the policies(?!.*outage)/)
+})
+
 it('advises a declared outage only if the cluster holds the manifest that its registry does not serve', () => {
   const advisesOutage = (isHeld: boolean) => {
     const failures = failuresWith(refused, isHeld)
-    failures.unserved({ ...name, digest: fakeDigest('manifest'), isManifest: true })
+    failures.unserved({ ...name, digest: fakeDigest('manifest'), isManifest: true }, true)
     return /starling outage r\.test/.test(JSON.stringify(failures.problems()))
   }
   assert.deepEqual([true, false].map(advisesOutage), [true, false])

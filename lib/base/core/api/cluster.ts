@@ -101,6 +101,7 @@ export const image = object(
           'incomplete',
           'namespaces',
           'no-holder',
+          'manifest-unserved',
         ),
         /** The reason, and any setting that changes it, in one line. */
         detail: text,

@@ -7,7 +7,7 @@ import { withoutProxyHint } from '../../../base/core/proxy-hint.ts'
 import { describeLimit, limitFix, type RateLimit, stopsDownload } from '../../../base/core/rate-limit.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type { TagCheck } from '../../../base/core/tag-check.ts'
-import { oldBuildRule } from '../../admission/reasons.ts'
+import { oldBuildRule, unservedManifestFix } from '../../admission/reasons.ts'
 
 export type FailureFacts = {
   readonly registry: string
@@ -18,6 +18,8 @@ export type FailureFacts = {
       readonly step: 'manifest' | 'layer'
       /** The cluster holds a public build under the tag, which the registry has replaced. */
       readonly hasOldBuild?: boolean
+      /** The registry has authorized the pull, so the cluster has not tried to serve the manifest. */
+      readonly isLeftToRegistry?: boolean
       /** The registry was down when the download failed. */
       readonly isInOutage?: boolean
       /** Describes a forbidden redirect that Starling's own request for the part has met. */
@@ -39,6 +41,8 @@ export interface RepositoryFacts {
   /** The cluster has builds of it, and none is public. */
   readonly isPrivate: boolean
   readonly tags: readonly string[]
+  /** `public.duringOutage` is false. */
+  readonly isClosedInOutage?: boolean
 }
 
 /** A pod that waits for the image. */
@@ -130,20 +134,19 @@ export function diagnose(
 }
 
 function ofPart(
-  { registry, step, isHeld, hasOldBuild }: Exclude<FailureFacts, NameFacts>,
+  { registry, step, isHeld, hasOldBuild, isLeftToRegistry }: Exclude<FailureFacts, NameFacts>,
   isDown: boolean,
   known: Circumstances,
 ): Explanation {
   const part = step === 'layer' ? 'one of its layers' : 'its manifest'
   const missing = step === 'layer' ? 'one of its layers is missing on every node' : `no node has ${part}`
   const reason = isHeld ? `no peer has served ${part}` : missing
-  if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport(known) }
-  // The first entry leaves a private image's manifest to the registry, although a peer has it.
-  if (isHeld && step === 'manifest')
+  if (isHeld && isLeftToRegistry)
     return {
       reason: `${registry} does not serve its manifest`,
-      fix: `check the policies, the rate limit and the storage of ${registry}; if it is at fault, run ${advice.command(`outage ${registry}`)}, so that peers serve the image`,
+      fix: unservedManifestFix(registry, !known.repository?.isClosedInOutage),
     }
+  if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport(known) }
   const rule = hasOldBuild ? `; ${oldBuildRule}` : ''
   if (known.limit && stopsDownload(known.limit, step === 'manifest'))
     return { reason: `${reason}, and ${registry} has ${describeLimit(known.limit)}${rule}`, fix: limitFix }
