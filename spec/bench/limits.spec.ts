@@ -8,20 +8,19 @@ import { projectDir } from '../support/project.ts'
 import { limits, simulatedParts, tableOf } from './limits.ts'
 
 const read = (path: string) => readFileSync(join(projectDir, path), 'utf8')
-const known = [
-  ...knownSweepMisses.map((miss) => ({ ...miss, ceiling: Math.max(...Object.values(miss.ceilings)) })),
-  ...knownMeasuredMisses,
-]
+const known = [...knownSweepMisses, ...knownMeasuredMisses]
 
-test('the manual publishes the highest ceiling of each known miss', () => {
-  const rows = [...Map.groupBy(known, ({ title }) => title).values()].map((misses) => {
-    const { title, limit, ceiling, part } = misses.reduce((a, b) => (b.ceiling > a.ceiling ? b : a))
-    return `| ${title} | ${limit.toLocaleString('en')} | ${ceiling.toLocaleString('en')} | \`${part}\` |`
-  })
+test('the manual publishes each known miss', () => {
+  const rowOf = (title: string, values: number[], part: string) =>
+    `| ${[title, ...values.map((value) => value.toLocaleString('en'))].join(' | ')} | \`${part}\` |`
+  const rows = [
+    ...knownSweepMisses.map((one) => rowOf(one.title, [one.runs, one.misses, one.p99Excess], one.part)),
+    ...knownMeasuredMisses.map((one) => rowOf(one.title, [one.limit, one.ceiling], one.part)),
+  ]
   const section = read('lib/SIMULATIONS.md')
     .split('\n## ')
     .find((text) => text.startsWith('Missed limits'))
-  assert.deepEqual(section?.match(/^\|.*/gm)?.slice(2), rows)
+  assert.deepEqual(section?.match(/^\|.*` \|$/gm), rows)
 })
 
 test('each known miss belongs to a part', () => {

@@ -16,6 +16,9 @@ export function missOf(figure: string, value: number, limit: number): Miss[] {
   return value <= limit ? [] : [{ figure, value, limit }]
 }
 
+export const describeMiss = ({ figure, value, limit }: Miss): string =>
+  `${figure}: ${value.toFixed(2)} > ${limit.toFixed(2)}`
+
 /** Compares figures with their limits. A figure with several values counts with its highest. */
 export function checkLimits<K extends string>(
   figures: { readonly errors?: readonly string[] } & Readonly<Record<NoInfer<K>, number | readonly number[]>>,

@@ -53,14 +53,10 @@ test('without a read-ahead, the same rollout leaves links idle', async () => {
 })
 
 test('a chain through three zones runs at the link rate too', () =>
-  assertSweep(
-    consecutiveSeeds(1),
-    async (seed) => {
-      const outcome = await rollOut(9, 0, seed, { zones: [0, 1, 2, 0, 1, 2, 0, 1, 2], zoneMbit: 10_000 })
-      return checkLimits(outcome, { time: 1.25 })
-    },
-    0,
-  ))
+  assertSweep(consecutiveSeeds(1), async (seed) => {
+    const outcome = await rollOut(9, 0, seed, { zones: [0, 1, 2, 0, 1, 2, 0, 1, 2], zoneMbit: 10_000 })
+    return checkLimits(outcome, { time: 1.25 })
+  }))
 
 test('spools stay within their limit, and none outlasts a finished or cancelled pull', async () => {
   const readAheadBytes = 40 * mib
@@ -91,19 +87,15 @@ test('pulls finish with one copy if the disks of all spools fill up', async () =
 })
 
 test('an old low rate does not keep a pull at a slow holder after the uplink has recovered', () =>
-  assertSweep(
-    consecutiveSeeds(3),
-    async (seed) => {
-      const cluster = new Cluster(network(4, { seed, registryMbit: 8, registry: 'private' }))
-      await cluster.start(image('first', 14, 20 * mib, seed)).finish()
-      await cluster.run(5000)
-      cluster.registry.bytesPerSecond = 1000 * mbit
-      cluster.node(0).up.bytesPerSecond = 6 * mbit
-      const layers = unevenImage({ seed, sizeBytes: 56 * mib }, 14)
-      return checkLimits(await cluster.hold([0], layers).start(layers).finish(), { seconds: 3 + 10 })
-    },
-    0,
-  ))
+  assertSweep(consecutiveSeeds(3), async (seed) => {
+    const cluster = new Cluster(network(4, { seed, registryMbit: 8, registry: 'private' }))
+    await cluster.start(image('first', 14, 20 * mib, seed)).finish()
+    await cluster.run(5000)
+    cluster.registry.bytesPerSecond = 1000 * mbit
+    cluster.node(0).up.bytesPerSecond = 6 * mbit
+    const layers = unevenImage({ seed, sizeBytes: 56 * mib }, 14)
+    return checkLimits(await cluster.hold([0], layers).start(layers).finish(), { seconds: 3 + 10 })
+  }))
 
 for (const [registry, lanSeconds] of [
   ['private', 10],
@@ -128,17 +120,13 @@ for (const [registry, holders] of [
   ['public', []],
 ] as const) {
   test(`a site's first image with one dominant layer crosses the WAN once (${registry}, ${holders.length} holders)`, () =>
-    assertSweep(
-      consecutiveSeeds(3),
-      async (seed) => {
-        const links = { zones: [0, 1, 1, 1], zoneMbit: 6, nodeMbit: 1000, registryMbit: 1000 }
-        const layers = layersOf('a', 0.01, 0.05, 20)
-        const cluster = new Cluster(network(4, { ...links, seed, registry })).hold(holders, layers)
-        const outcome = await cluster.start(({ zone }) => (zone === 1 ? layers : [])).finish()
-        return checkLimits(outcome, { zoneCopies: 1.15 })
-      },
-      0,
-    ))
+    assertSweep(consecutiveSeeds(3), async (seed) => {
+      const links = { zones: [0, 1, 1, 1], zoneMbit: 6, nodeMbit: 1000, registryMbit: 1000 }
+      const layers = layersOf('a', 0.01, 0.05, 20)
+      const cluster = new Cluster(network(4, { ...links, seed, registry })).hold(holders, layers)
+      const outcome = await cluster.start(({ zone }) => (zone === 1 ? layers : [])).finish()
+      return checkLimits(outcome, { zoneCopies: 1.15 })
+    }))
 }
 
 test("a node of another platform leads its own manifest, instead of waiting for the index's leader", async () => {

@@ -13,20 +13,16 @@ const seeds = consecutiveSeeds(2)
 
 for (const sizeMib of [0.03, 5]) {
   test(`a node that lacks only ${sizeMib} MiB does not wait for its leader's other layers`, () =>
-    assertSweep(
-      seeds,
-      async (seed) => {
-        const cluster = new Cluster(
-          network(2, { seed, nodeMbit: 100, registryMbit: 1000, registry: 'private' }),
-        )
-        const layers = layersOf('a', sizeMib, ...Array(9).fill(200))
-        cluster.start(({ index }) => (index === 0 ? layers : []))
-        await cluster.run(1000)
-        const outcome = await cluster.start(({ index }) => (index === 1 ? layers.slice(0, 1) : [])).finish()
-        return checkLimits(outcome, { seconds: 10 })
-      },
-      0,
-    ))
+    assertSweep(seeds, async (seed) => {
+      const cluster = new Cluster(
+        network(2, { seed, nodeMbit: 100, registryMbit: 1000, registry: 'private' }),
+      )
+      const layers = layersOf('a', sizeMib, ...Array(9).fill(200))
+      cluster.start(({ index }) => (index === 0 ? layers : []))
+      await cluster.run(1000)
+      const outcome = await cluster.start(({ index }) => (index === 1 ? layers.slice(0, 1) : [])).finish()
+      return checkLimits(outcome, { seconds: 10 })
+    }))
 }
 
 /** Slows the holder or leader of a rollout to a fiftieth of its link, beside a fast registry. */
@@ -54,7 +50,7 @@ async function slowDownAfterTrial(seed: number, holders: readonly number[]) {
 
 for (const holders of [[], [0]]) {
   test(`a trial beside a fast source is repeated when that becomes slow (${holders.length} holders)`, () =>
-    assertSweep(seeds, (seed) => slowDownAfterTrial(seed, holders), 0))
+    assertSweep(seeds, (seed) => slowDownAfterTrial(seed, holders)))
 }
 
 test('a source that becomes slow after a minute is left in a rollout of three minutes', () =>
@@ -67,22 +63,18 @@ test('a source that becomes slow after a minute is left in a rollout of three mi
   }))
 
 test("a short trial that has missed a high rate does not count as the registry's rate", () =>
-  assertSweep([11], (seed) => slowDownAfterTrial(seed, [0]), 0))
+  assertSweep([11], (seed) => slowDownAfterTrial(seed, [0])))
 
 test('a node whose own link slows after its trial does not make the zone leave a healthy holder', () =>
-  assertSweep([53], (seed) => slowDownAfterTrial(seed, [0]), 0))
+  assertSweep([53], (seed) => slowDownAfterTrial(seed, [0])))
 
 test('a slow holder gets a trial although the transfers from its relay always report first', () =>
-  assertSweep(
-    [237, 417],
-    async (seed) => {
-      const layers = unevenImage({ seed, sizeBytes: 500 * mib }, 30)
-      return checkLimits(await slowDown({ nodes: 3, seed, registryRoundTripMs: 200 }, [0], layers, 9000), {
-        seconds: 21 + 10,
-      })
-    },
-    0,
-  ))
+  assertSweep([237, 417], async (seed) => {
+    const layers = unevenImage({ seed, sizeBytes: 500 * mib }, 30)
+    return checkLimits(await slowDown({ nodes: 3, seed, registryRoundTripMs: 200 }, [0], layers, 9000), {
+      seconds: 21 + 10,
+    })
+  }))
 
 test('a tiny layer from a distant registry does not keep large layers at a slow source', () =>
   assertSweep(consecutiveSeeds(12), async (seed) => {

@@ -1,15 +1,11 @@
-/** Judges a sweep by its share of misses and by its worst run, so that a test does not depend on seeds that happen to pass. */
+/** Judges a sweep by the rate and the size of its misses, whichever seeds have them. */
 import assert from 'node:assert/strict'
 import { getTestContext } from 'node:test'
+import { quantile } from '../bench/support/statistics.ts'
 import { type KnownSweepMiss, knownSweepMisses } from '../support/known-misses.ts'
 import { isMeasuring, type Measurement, record, resultOf } from '../support/limits.ts'
-import type { LimitCheck, Miss } from './limit-check.ts'
+import { describeMiss, type LimitCheck, type Miss } from './limit-check.ts'
 import { simulationSeed } from './random.ts'
-
-/** No run may exceed a limit by more than this factor, unless it is a known miss. */
-const worstFactor = 1.25
-/** A shorter sweep tolerates no miss, because rounding up would excuse a third of its runs or more. */
-const minRunsForShare = 4
 
 /**
  * The number of runs in the gate, or in `npm run bench -- limits`. The gate's few cannot show a fault that hits one rollout
@@ -28,34 +24,45 @@ export function consecutiveSeeds(inGate: number, inLimits?: number): number[] {
 /** The seeds of a sweep whose pulls take minutes, and cost that much more. */
 export const longPullSeeds = consecutiveSeeds(1, 8)
 
+/** The amount by which a run exceeds its limits for this figure, or 0. A figure that is not a number exceeds any limit. */
+function excessOf(run: readonly Miss[], figure: string): number {
+  const excess = Math.max(
+    0,
+    ...run.filter((one) => one.figure === figure).map((one) => one.value - one.limit),
+  )
+  return Number.isNaN(excess) ? Number.POSITIVE_INFINITY : excess
+}
+
 /**
- * Measures the number of runs with a miss, and the size of each miss.
- * @param runs the misses of each run, by its key in `KnownSweepMiss.ceilings`
- * @param maxShare the share of the runs that may have a miss, rounded up. Known misses count towards it.
+ * Measures, for each figure, how many runs miss its limit and the 99th percentile of the excess. Only a known miss may have
+ * either above 0. Its rate is rounded up to a whole run if the sweep has another length.
+ * @param runs the misses of each run
  */
 export function judgeSweep(
-  runs: ReadonlyMap<string, readonly Miss[]>,
-  maxShare: number,
-  known: readonly Pick<KnownSweepMiss, 'figure' | 'ceilings'>[],
+  runs: readonly (readonly Miss[])[],
+  known: readonly Pick<KnownSweepMiss, 'figure' | 'misses' | 'runs' | 'p99Excess'>[],
 ): Measurement[] {
-  const ceilingOf = (run: string, { figure }: Miss) =>
-    known.find((one) => one.figure === figure)?.ceilings[run]
-  const missed = [...runs].filter(([, misses]) => misses.length > 0)
-  const count = {
-    what: `misses in ${runs.size} runs`,
-    value: missed.length,
-    limit: { atMost: runs.size < minRunsForShare ? 0 : Math.ceil(maxShare * runs.size) },
-    ceiling:
-      missed.filter(([run, misses]) => misses.every((miss) => ceilingOf(run, miss))).length || undefined,
-  }
-  const sizes = missed.flatMap(([run, misses]) =>
-    misses.map((miss) => {
-      const ceiling = ceilingOf(run, miss)
-      const atMost = ceiling === undefined ? worstFactor * miss.limit : miss.limit
-      return { what: `${miss.figure} of seed ${run}`, value: miss.value, limit: { atMost }, ceiling }
-    }),
-  )
-  return [count, ...sizes]
+  const limit = { atMost: 0 }
+  const figures = new Set(runs.flat().map(({ figure }) => figure))
+  if (figures.size === 0) return [{ what: `misses in ${runs.length} runs`, value: 0, limit }]
+  return [...figures].flatMap((figure) => {
+    const excesses = runs.map((run) => excessOf(run, figure))
+    const accepted = known.find((one) => one.figure === figure)
+    return [
+      {
+        what: `misses of ${figure} in ${runs.length} runs`,
+        value: excesses.filter((excess) => excess > 0).length,
+        limit,
+        ceiling: accepted && Math.ceil((accepted.misses * runs.length) / accepted.runs),
+      },
+      {
+        what: `p99 excess of ${figure}`,
+        value: quantile(excesses, 0.99),
+        limit,
+        ceiling: accepted?.p99Excess,
+      },
+    ]
+  })
 }
 
 export const isAccepted = (measurements: readonly Measurement[]): boolean =>
@@ -65,24 +72,24 @@ export const isAccepted = (measurements: readonly Measurement[]): boolean =>
 export async function assertSweep(
   seeds: readonly number[],
   run: (seed: number) => Promise<LimitCheck | readonly LimitCheck[]>,
-  maxShare = 0.05,
 ): Promise<void> {
-  const runs = new Map<string, readonly Miss[]>()
+  const runs: (readonly Miss[])[] = []
+  const missed: string[] = []
   for (const seed of seeds) {
-    for (const [index, { errors, misses }] of [await run(seed)].flat().entries()) {
+    for (const { errors, misses } of [await run(seed)].flat()) {
       assert.deepEqual(errors, [], `seed ${seed}: ${errors.join(', ')}`)
-      runs.set(index === 0 ? `${seed}` : `${seed}/${index + 1}`, misses)
+      runs.push(misses)
+      missed.push(...misses.map((miss) => `seed ${seed}: ${describeMiss(miss)}`))
     }
   }
   const testName = getTestContext()?.fullName ?? assert.fail('a sweep must run in a test')
-  const known = knownSweepMisses.filter(({ test }) => test === testName)
-  const measurements = judgeSweep(runs, maxShare, known)
-  if (isMeasuring) {
-    for (const one of measurements) record({ ...one, what: `${testName}: ${one.what}` })
-    return
-  }
+  const measurements = judgeSweep(
+    runs,
+    knownSweepMisses.filter(({ test }) => test === testName),
+  )
+  for (const one of measurements) record({ ...one, what: `${testName}: ${one.what}` })
   assert.ok(
     isAccepted(measurements),
-    measurements.map((one) => `${resultOf(one)}: ${JSON.stringify(one)}`).join('\n'),
+    [...measurements.map((one) => `${resultOf(one)}: ${JSON.stringify(one)}`), ...missed].join('\n'),
   )
 }

@@ -12,6 +12,7 @@ import {
   lateness,
   lateSeconds,
   maxTrialCopies,
+  oneCopy,
   randomCase,
   roundVerdict,
   runCase,
@@ -64,19 +65,11 @@ function judgeOnce(of: (seed: number) => Case) {
   }
 }
 
-// lib/SIMULATIONS.md publishes the measured shares, and lists the usual causes.
-const shares = { missed: 0.1, costly: 0.07, late: 0.01, lateIfFaulty: 0.04 }
-
-function testRollouts(
-  name: string,
-  seeds: number[],
-  lateShare: number,
-  roundsOf: (seed: number) => Promise<Judged>,
-): void {
+function testRollouts(name: string, seeds: number[], roundsOf: (seed: number) => Promise<Judged>): void {
   if (seeds.length === 0) return
-  test(`${name} rarely miss their limits`, () => assertSweep(seeds, roundsOf, shares.missed))
+  test(`${name} rarely miss their limits`, () => assertSweep(seeds, roundsOf))
   test(`${name} are rarely over 10 s late`, () =>
-    assertSweep(seeds, async (seed) => checkLateness(await roundsOf(seed)), lateShare))
+    assertSweep(seeds, async (seed) => checkLateness(await roundsOf(seed))))
 }
 
 for (const [duration, scale, maxNodes, sweepSeeds] of [
@@ -86,27 +79,33 @@ for (const [duration, scale, maxNodes, sweepSeeds] of [
   describe(`random rollouts of ${duration} on up to ${maxNodes} nodes`, () => {
     const healthyCase = (seed: number) => scaled(caseOf({ seed, isFaulty: false, maxNodes }), scale)
     const healthy = judgeOnce(healthyCase)
-    testRollouts('without a fault', sweepSeeds, shares.late, healthy)
+    testRollouts('without a fault', sweepSeeds, healthy)
     test(`without a fault rarely spend over ${maxTrialCopies} copies on trials`, () =>
-      assertSweep(
-        sweepSeeds,
-        async (seed) => trialVerdicts(healthyCase(seed), await healthy(seed)),
-        shares.costly,
-      ))
+      assertSweep(sweepSeeds, async (seed) => trialVerdicts(healthyCase(seed), await healthy(seed))))
 
     const faulty = judgeOnce((seed) =>
       withEffectiveFault(scaled(caseOf({ seed, isFaulty: true, maxNodes }), scale)),
     )
-    testRollouts('with a fault', sweepSeeds, shares.lateIfFaulty, async (seed) => {
+    testRollouts('with a fault', sweepSeeds, async (seed) => {
       const rounds = (await faulty(seed)).slice(-1)
       assert.ok(rounds[0]?.isHit, `seed ${seed}: the rollout has ended before its fault`)
       return rounds
     })
     // An odd seed begins with a healthy rollout, which would dilute the share of the faulty ones.
     const odd = sweepSeeds.filter((seed) => seed % 2 === 1)
-    testRollouts('before a fault', odd, shares.late, async (seed) => (await faulty(seed)).slice(0, -1))
+    testRollouts('before a fault', odd, async (seed) => (await faulty(seed)).slice(0, -1))
   })
 }
+
+// lib/SIMULATIONS.md publishes these rates.
+if (isMeasuring)
+  for (const isFaulty of [false, true])
+    test(`the published rollouts ${isFaulty ? 'with' : 'without'} a fault keep their rates`, () =>
+      assertSweep(consecutiveSeeds(0, 200), async (seed) =>
+        (await judge(caseOf({ seed, isFaulty, maxNodes: 8 })))
+          .slice(isFaulty ? -1 : 0)
+          .map((round) => checkLimits(round, { late: lateSeconds, registryCopies: oneCopy })),
+      ))
 
 describe('the known lateness does not grow', () => {
   const assertLateness = (one: Case) =>

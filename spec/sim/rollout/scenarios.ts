@@ -8,6 +8,7 @@ import {
   lateness,
   lateSeconds,
   maxTrialCopies,
+  oneCopy,
   type Round,
   randomCase,
   runCase,
@@ -16,7 +17,7 @@ import {
 
 type Figures = Readonly<Record<string, number>>
 
-const columns = ['case', 'figure', 'rollouts', 'median', 'p95', 'maximum']
+const columns = ['case', 'figure', 'rollouts', 'median', 'p95', 'p99', 'maximum']
 
 async function figuresOf(one: Case, result: Round) {
   return { 'lateness (s)': await lateness(one, result), 'registry copies': result.registryCopies }
@@ -25,7 +26,7 @@ async function figuresOf(one: Case, result: Round) {
 function rowsOf(name: string, all: readonly Figures[]) {
   return Object.keys(all[0] ?? {}).map((figure) => {
     const values = all.map((one) => one[figure] ?? Number.NaN)
-    return [name, figure, all.length, ...[0.5, 0.95, 1].map((share) => round(quantile(values, share)))]
+    return [name, figure, all.length, ...[0.5, 0.95, 0.99, 1].map((share) => round(quantile(values, share)))]
   })
 }
 
@@ -76,8 +77,9 @@ export const randomRollouts: SimScenario = {
       }
       rows.push(...rowsOf(name, all))
       const late = all.filter((one) => one['lateness (s)'] > lateSeconds).length
+      const repeated = all.filter((one) => one['registry copies'] > oneCopy).length
       notes.push(
-        `Of ${all.length} ${name} rollouts, ${late} are over 10 s late, and ${missed} miss a target.`,
+        `Of ${all.length} ${name} rollouts, ${late} are over ${lateSeconds} s late, ${repeated} need over ${oneCopy} registry copies, and ${missed} miss a target.`,
       )
       if (!isFaulty) notes.push(`Trials add over ${maxTrialCopies} copies to ${costly} of them.`)
     }

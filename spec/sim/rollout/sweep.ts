@@ -1,6 +1,6 @@
 /** Seeded rollouts on random networks, and the limits that each must meet. */
 
-import { type LimitCheck, missOf } from '../limit-check.ts'
+import { describeMiss, type LimitCheck, missOf } from '../limit-check.ts'
 import { seededRng } from '../random.ts'
 import { Cluster, type Outcome } from './cluster.ts'
 import { type Fault, faults } from './machine.ts'
@@ -187,6 +187,8 @@ export async function hasCostlyTrials(one: Case, rounds: readonly Round[]): Prom
 
 /** The time by which a rollout may end after its control. */
 export const lateSeconds = 10
+/** The registry copies that count as one download. */
+export const oneCopy = 1.1
 /** The time that a fault may cost. */
 const faultSeconds = 10
 /** lib/mirror/SOURCES.md promises to prefer a registry that is this many times faster than another zone. */
@@ -214,7 +216,7 @@ export function limitsOf(one: Case, { victim }: Pick<Round, 'victim'>) {
   return {
     seconds:
       (1.25 * imageBytes(one)) / rate + 2 + latencyMs / 1000 + (victim === undefined ? 0 : faultSeconds),
-    registryCopies: 1.1 * downloads + repeated,
+    registryCopies: oneCopy * downloads + repeated,
     zoneCopies: (zone: number) => (holders.some((index) => zones[index] === zone) ? 0.1 : 1.15) + repeated,
   }
 }
@@ -225,9 +227,7 @@ export function roundVerdict(one: Case, round: Round): LimitCheck {
   const misses = [
     ...missOf('seconds', round.seconds, limits.seconds),
     ...missOf('registryCopies', round.registryCopies, limits.registryCopies),
-    ...round.zoneCopies.flatMap((copies, zone) =>
-      missOf(`zoneCopies[${zone}]`, copies, limits.zoneCopies(zone)),
-    ),
+    ...round.zoneCopies.flatMap((copies, zone) => missOf('zoneCopies', copies, limits.zoneCopies(zone))),
   ]
   return { errors: round.errors, misses }
 }
@@ -235,10 +235,7 @@ export function roundVerdict(one: Case, round: Round): LimitCheck {
 /** Describes each limit that a round has exceeded. */
 export function violations(one: Case, round: Round): string[] {
   const { errors, misses } = roundVerdict(one, round)
-  return [
-    ...errors,
-    ...misses.map(({ figure, value, limit }) => `${figure}: ${value.toFixed(2)} > ${limit.toFixed(2)}`),
-  ]
+  return [...errors, ...misses.map(describeMiss)]
 }
 
 export function describeCase(one: Case): string {
