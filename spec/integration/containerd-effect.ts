@@ -20,6 +20,10 @@ export interface Effect {
 /** Nothing listens here, so a pull that bypasses the mirror fails immediately. */
 const registry = '127.0.0.5:5999'
 
+/** Without a configuration, containerd would also write to /run and /opt. Its program is opened first, because it may be in /opt. */
+const enterEtc =
+  'mount --bind "$0" /etc/containerd; exec 3<"$(command -v "$1")"; shift; for dir in /run /opt; do mount -t tmpfs tmpfs $dir; done; exec /proc/self/fd/3 "$@"'
+
 /** Keeps containerd from creating directories on the host. A file without a version uses short plugin names. */
 function withoutOpt(text: string): string {
   const name = /^version = [2-9]/m.test(text) ? 'io.containerd.internal.v1.opt' : 'opt'
@@ -32,11 +36,13 @@ function withoutOpt(text: string): string {
 /**
  * Starts containerd with the given config.toml and pulls an image through CRI. `CERTS` in the text stands for a
  * directory with a hosts.toml. `prepare` may edit the file first.
+ * @param isInEtc containerd gets no `--config`, and sees the file's directory as /etc/containerd in a mount namespace
  */
 export async function effectOf(
   release: ContainerdRelease,
   text: string,
   prepare?: (file: string, certsDir: string) => Promise<unknown>,
+  isInEtc = false,
 ): Promise<Effect> {
   await using undo = new AsyncDisposableStack()
   const dir = undo.use(await tempFolder('effect')).path
@@ -60,7 +66,10 @@ export async function effectOf(
   const log = openSync(join(dir, 'log'), 'w')
   const folders = ['--root', join(dir, 'root'), '--state', join(dir, 'state')]
   const program = release.binDir === undefined ? 'containerd' : join(release.binDir, 'containerd')
-  const child = startOwned(program, ['--config', file, '--address', socket, ...folders], {
+  const [command = '', ...words] = isInEtc
+    ? ['unshare', '--mount', 'sh', '-ec', enterEtc, dir, program]
+    : [program, '--config', file]
+  const child = startOwned(command, [...words, '--address', socket, ...folders], {
     stdio: ['ignore', log, log],
     env: { ...process.env, PATH: releasePath(release) },
   })

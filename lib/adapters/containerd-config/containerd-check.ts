@@ -4,7 +4,7 @@
 import { type CheckLine, mirrorBypassed, warning, wrong } from '../../base/core/check-line.ts'
 import type { ContainerdStoreConfig, NodeConfig } from '../../base/core/config.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
-import { readContainerdFiles, readK0sDropIns } from './containerd-config.ts'
+import { readContainerdFiles, readExistingFiles, readK0sDropIns } from './containerd-config.ts'
 import {
   changedSince,
   containerdConfigFiles,
@@ -59,15 +59,34 @@ export async function containerdCheck(
   const place = deploymentKind()
   const igzip = await findIgzip(place)
   const facts = { certsDir, place, lazyPulls, retainLayers, igzip, patch: running?.patch }
-  const found = file ?? (await firstReadable(containerdConfigFiles(socket)))
-  if (found === undefined) return [...lines, ...(await linesWithoutFile(socket, facts, running?.version))]
-  const files = await readContainerdFiles(found)
-  const version = running?.version ?? likelyVersion(files[0])
-  const templates = await readTemplates(found)
+  const files = await findFiles({ socket, file }, running)
+  const [main] = files
+  if (main === undefined) return [...lines, ...(await linesWithoutFile(socket, facts, running?.version))]
+  const version = running?.version ?? likelyVersion(main)
+  const templates = await readTemplates(main.path)
   const changed = await changedSince(files, socket)
   const isLoaded = running !== undefined && changed === undefined
   const reported = containerdLines({ ...facts, files, version, templates, isLoaded })
   return [...lines, ...reported.map((line) => (changed === undefined ? line : withRestart(line, changed)))]
+}
+
+/**
+ * The configuration of the containerd at a socket. Empty if none is visible.
+ * @throws Error with a one-line message if a file cannot be read
+ */
+export async function findFiles(
+  { socket, file }: Pick<ContainerdPlace, 'socket' | 'file'>,
+  running: RunningContainerd | undefined,
+) {
+  const candidates = containerdConfigFiles(socket)
+  const found = file ?? (await firstReadable(candidates))
+  const files = await readExistingFiles(found ?? candidates[0] ?? '', running).catch((error: Error) => {
+    // In a pod, the main file may be a link to a directory that is not mounted.
+    if (found === undefined && error.cause !== undefined) return []
+    throw error
+  })
+  // A file that the user has named must exist.
+  return files.length === 0 && file !== undefined ? readContainerdFiles(file) : files
 }
 
 /** Falls back to the settings that containerd reports over CRI, when no config.toml is visible. */
@@ -91,16 +110,18 @@ async function linesWithoutFile(
 /** Whether the running containerd is known to keep layers after unpacking. Files count only if it has loaded them. Never rejects. */
 export async function isKnownToKeepLayers(
   { socket, file }: Pick<ContainerdPlace, 'socket' | 'file'>,
-  { discardsLayers, version }: RunningContainerd,
+  running: RunningContainerd,
 ): Promise<boolean> {
+  const { discardsLayers, version } = running
   if (discardsLayers !== undefined) return !discardsLayers
   const reported = await askCriSettings(socket)
   if (reported !== undefined) return !criSettings([reported], version).discardsLayers
-  const found = file ?? (await firstReadable(containerdConfigFiles(socket)))
-  if (found === undefined) return false
-  return readContainerdFiles(found)
+  return findFiles({ socket, file }, running)
     .then(
-      async (files) => !criSettings(files, version).discardsLayers && !(await changedSince(files, socket)),
+      async (files) =>
+        files.length > 0 &&
+        !criSettings(files, version).discardsLayers &&
+        !(await changedSince(files, socket)),
     )
     .catch(() => false)
 }

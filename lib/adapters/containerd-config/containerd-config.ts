@@ -1,8 +1,8 @@
-import { glob, readFile } from 'node:fs/promises'
+import { glob, lstat, readFile } from 'node:fs/promises'
 import { dirname, isAbsolute, join } from 'node:path'
 import { parse, TomlError } from 'smol-toml'
 import { systemErrorCode } from '../../base/core/errors.ts'
-import { isK0s, k0sDropInDir, k0sFile } from './containerd-files.ts'
+import { isK0s, k0sDropInDir, k0sFile, plainFile } from './containerd-files.ts'
 import { type ConfigFile, criPlugins, type Table, table } from './cri-settings.ts'
 
 const maxFiles = 64
@@ -12,21 +12,48 @@ export interface ConfigText extends ConfigFile {
   readonly text: string
 }
 
+interface LoadOptions {
+  /** That of the running containerd. */
+  readonly dropInDir?: string | undefined
+  /** Maps a path on the host to a path in this process. */
+  readonly locate?: (path: string) => string
+}
+
 /**
- * Reads config.toml and its imports, in containerd's order.
- * @param locate maps a path on the host to a path in this process
+ * Reads config.toml and the imports that it names, in containerd's order.
  * @throws Error with a one-line message that names the file; `cause` is set for I/O errors only
  */
 export async function readContainerdFiles(
   file: string,
   locate = (path: string) => path,
 ): Promise<ConfigText[]> {
+  return withImports(await readConfigFile(file, locate(file)), { locate })
+}
+
+/**
+ * Reads the files that a running containerd loads, including its default drop-ins. Empty if there are none.
+ * @throws Error as `readContainerdFiles` does, unless the main file is missing
+ */
+export async function readExistingFiles(file: string, options: LoadOptions = {}): Promise<ConfigText[]> {
+  const located = options.locate?.(file) ?? file
+  if (await lstat(located).catch(() => undefined))
+    return withImports(await readConfigFile(file, located), options)
+  // Containerd does not start if a file that its command line names is missing. Its defaults have the newest format.
+  const files =
+    file === plainFile ? await withImports({ path: file, text: '', content: { version: 4 } }, options) : []
+  return files.length > 1 ? files : []
+}
+
+async function withImports(main: ConfigText, { dropInDir, locate = (path) => path }: LoadOptions) {
   const files = new Map<string, ConfigText>()
-  const waiting = [file]
+  // Even an empty list replaces the default.
+  const implied =
+    dropInDir && main.content.imports === undefined ? await matchesOf(`${dropInDir}/*.toml`, locate) : []
+  const waiting = [main.path, ...implied]
   for (let path = waiting.shift(); path !== undefined && files.size < maxFiles; path = waiting.shift()) {
     if (files.has(path)) continue
-    const read = await readConfigFile(path, locate(path))
-    files.set(path, read)
+    const read = path === main.path ? main : await readConfigFile(path, locate(path))
+    files.set(path, implied.includes(path) ? { ...read, isImplied: true } : read)
     for (const wanted of Array.isArray(read.content.imports) ? read.content.imports : []) {
       if (typeof wanted !== 'string') continue
       const full = isAbsolute(wanted) ? wanted : join(dirname(path), wanted)

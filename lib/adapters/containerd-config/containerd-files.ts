@@ -1,5 +1,6 @@
 import { access, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { ignoreMissing } from '../../base/core/errors.ts'
 import { microk8sFile, microk8sTemplate } from './microk8s.ts'
 
 export const plainFile = '/etc/containerd/config.toml'
@@ -65,7 +66,8 @@ export async function changedSince(
   socket: string,
 ): Promise<string | undefined> {
   const startedMs = (await stat(socket).catch(() => undefined))?.mtimeMs ?? Number.POSITIVE_INFINITY
-  for (const { path } of files) if ((await stat(path)).mtimeMs > startedMs) return path
+  for (const { path } of files)
+    if (((await stat(path).catch(ignoreMissing))?.mtimeMs ?? 0) > startedMs) return path
   return undefined
 }
 

@@ -30,7 +30,8 @@ const ownName = 'zz-starling.toml'
  * The path of Starling's drop-in, which survives regeneration of the main file. Undefined if no directory is imported,
  * and for 1.x, where a drop-in would replace the entire CRI section.
  */
-function ownFile([main]: readonly ConfigText[], [major]: ContainerdVersion): string | undefined {
+function ownFile([main, dropIn]: readonly ConfigText[], [major]: ContainerdVersion): string | undefined {
+  if (dropIn?.isImplied) return join(dirname(dropIn.path), ownName)
   const imports = main?.content.imports
   if (main === undefined || major < 2 || !Array.isArray(imports)) return undefined
   const pattern = imports.findLast((wanted) => typeof wanted === 'string' && wanted.endsWith('/*.toml'))

@@ -5,8 +5,14 @@ import type { ContainerdStoreConfig, NodeConfig } from '../../base/core/config.t
 import { systemErrorCode } from '../../base/core/errors.ts'
 import type { Service } from '../../base/core/ports.ts'
 import { Poll } from '../../base/system/poll.ts'
-import { containerdCheck, hostsFolderOf, isKnownToKeepLayers, sharesCriImages } from './containerd-check.ts'
-import { containerdConfigFiles, firstReadable, isKnownSocket } from './containerd-files.ts'
+import {
+  containerdCheck,
+  findFiles,
+  hostsFolderOf,
+  isKnownToKeepLayers,
+  sharesCriImages,
+} from './containerd-check.ts'
+import { containerdConfigFiles, isKnownSocket } from './containerd-files.ts'
 import { askContainerd, type RunningContainerd } from './running-containerd.ts'
 
 const intervalMs = 5_000
@@ -52,7 +58,8 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
     if (!isWatched(store)) return []
     const files = file === undefined ? containerdConfigFiles(store.socket) : [file]
     // Watching the directory also covers the usual imported files and the templates of K3s.
-    return isResponding ? [store.socket, ...files.map((path) => dirname(path))] : undefined
+    const dirs = [...files.map((path) => dirname(path)), known?.running.dropInDir ?? []].flat()
+    return isResponding ? [store.socket, ...dirs] : undefined
   }
 
   const poll = new Poll(intervalMs, look, inputs)
@@ -71,7 +78,7 @@ export function createContainerdWatch(configNow: () => NodeConfig, file?: string
     if (running === undefined) return
     // Settings queried over CRI cannot change until containerd restarts.
     const isQueried =
-      file === undefined && (await firstReadable(containerdConfigFiles(store.socket))) === undefined
+      (await findFiles({ socket: store.socket, file }, running).catch(() => undefined))?.length === 0
     if (isQueried && reported?.running === running && reported.config === config) return
     reported = isQueried ? { running, config } : undefined
     const lazyPulls = config.transfer.lazyPulls

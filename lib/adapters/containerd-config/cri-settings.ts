@@ -14,6 +14,8 @@ export const table = (value: unknown): Table => (isObject(value) ? value : {})
 export interface ConfigFile {
   readonly path: string
   readonly content: Table
+  /** Containerd loads this drop-in by default, so no file names it. */
+  readonly isImplied?: true
 }
 
 /** Such as [1, 7] for containerd 1.7.24. */

@@ -41,7 +41,9 @@ const foldersOf = ({ configPath }: CriSettings) => (configPath ?? '').split(':')
 
 /** Whether containerd keeps layers and reads `certsDir`, without relying on an unrelated setting. */
 export const isSettled = (settings: CriSettings, certsDir: string): boolean =>
-  readsFolder(settings, certsDir) && settings.severalOnlyWith === undefined && !settings.discardsLayers
+  readsFolder(settings, certsDir) &&
+  (foldersOf(settings).length === 1 || settings.severalOnlyWith === undefined) &&
+  !settings.discardsLayers
 
 /** Whether CRI pulls use the hosts.toml files in `certsDir`. */
 export function readsFolder(settings: CriSettings, certsDir: string): boolean {
@@ -137,9 +139,11 @@ export function registryResult(
         ? 'containerd ignores hosts.toml while these sections exist'
         : 'these sections conflict with config_path, so the node becomes NotReady when containerd restarts'
     const file = files[0]?.path ?? ''
+    // That command follows only the imports that a file names.
+    const source = files.find(({ path, isImplied }) => isImplied && conflicts.at(-1)?.endsWith(path))
     const remedy =
       place === 'machine'
-        ? `convert them with starling config from-containerd ${file}, remove them, then run ${advice.command('configure --containerd')}`
+        ? `convert them with starling config from-containerd ${source?.path ?? file}, remove them, then run ${advice.command('configure --containerd')}`
         : `move them from the host's configuration to the chart's values; ${remedyIn(file)}`
     return wrong('MIRRORS_CONFLICT', `${effect}: ${conflicts.join(', ')}; ${remedy}`, mirrorBypassed)
   }

@@ -4,7 +4,7 @@ import { advice } from '../../base/core/advice.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { deploymentKind } from '../../base/system/deployment-kind.ts'
 import { replaceFile, syncFolder } from '../../base/system/replace-file.ts'
-import { type ConfigText, readContainerdFiles } from './containerd-config.ts'
+import { type ConfigText, readExistingFiles } from './containerd-config.ts'
 import {
   type ConfigChange,
   generatedHeader,
@@ -46,15 +46,10 @@ function refusalOf(
 }
 
 /** The hosts.toml directories that CRI pulls currently use. */
-export async function foldersRead(file: string, version: ContainerdVersion): Promise<readonly string[]> {
-  const { configPath = '', readsSeveralFolders } = criSettings(await filesOf(file), version)
+export function foldersRead(files: readonly ConfigText[], version: ContainerdVersion): readonly string[] {
+  const { configPath = '', readsSeveralFolders } = criSettings(files, version)
   const folders = configPath.split(':').filter((folder) => folder !== '')
   return folders.length === 1 || readsSeveralFolders ? folders : []
-}
-
-async function filesOf(mainFile: string): Promise<ConfigText[]> {
-  const existing = await lstat(mainFile).catch(() => undefined)
-  return existing === undefined ? [] : readContainerdFiles(mainFile)
 }
 
 /**
@@ -65,6 +60,7 @@ async function filesOf(mainFile: string): Promise<ConfigText[]> {
 export async function setConfigPath(options: {
   readonly file: string
   readonly version: ContainerdVersion
+  readonly dropInDir?: string | undefined
   readonly certsDir: string
   readonly dryRun: boolean
   /** Starling keeps the layers, so a containerd that reads `certsDir` needs no change. */
@@ -73,7 +69,7 @@ export async function setConfigPath(options: {
   readonly nodeadmDir?: string
 }): Promise<readonly ConfigChange[]> {
   const { file, version, certsDir, dryRun, nodeadmDir = nodeadmFolder } = options
-  const files = await filesOf(file)
+  const files = await readExistingFiles(file, options)
   if (options.retainLayers && readsFolder(criSettings(files, version), certsDir)) return []
   const plan = planContainerd(files, file, version, certsDir)
   if (plan === undefined) throw refusalOf(files, file, version, certsDir)
@@ -103,11 +99,11 @@ export async function restoreConfigPath(
   file: string,
   certsDir: string,
   dryRun: boolean,
-  nodeadmDir = nodeadmFolder,
+  { nodeadmDir = nodeadmFolder, dropInDir }: { nodeadmDir?: string; dropInDir?: string | undefined } = {},
 ): Promise<ConfigChange[]> {
   const changes = await removeNodeadm(nodeadmDir)
   if (!dryRun) for (const change of changes) await write(change)
-  for (const { path, text: before } of await filesOf(file)) {
+  for (const { path, text: before } of await readExistingFiles(file, { dropInDir })) {
     await onDisk(path, async (real) => {
       const kept = await readFile(keptName(real), 'utf8').catch(() => undefined)
       if (kept === undefined && !before.startsWith(generatedHeader)) return

@@ -14,6 +14,16 @@ export interface RunningContainerd {
   /** The value of `discard_unpacked_layers`, which containerd reports from 2.4. */
   readonly discardsLayers?: boolean
   readonly ignoresEmptyServer?: boolean
+  /** The directory whose TOML files this version loads unless the main file has `imports`. */
+  readonly dropInDir?: string | undefined
+}
+
+export const defaultDropInDir = '/etc/containerd/conf.d'
+
+/** From 2.2, containerd prints this import as its default. But only 2.3.9, 2.4.4 and their successors load it. */
+export function dropInDirOf([major, minor]: ContainerdVersion, patch = 0): string | undefined {
+  const firstPatch = major > 2 || minor > 4 ? 0 : { 3: 9, 4: 4 }[minor]
+  return major >= 2 && firstPatch !== undefined && patch >= firstPatch ? defaultDropInDir : undefined
 }
 
 /** Parses `v2.1.9+unknown` as [2, 1]. Undefined if the text contains no version. */
@@ -49,12 +59,14 @@ export async function askContainerd(socket: string): Promise<RunningContainerd> 
       (name) => plugins.find(({ type, id }) => `${type}.${id}` === name) ?? [],
     )
     const criProblem = ours.map(({ initErr }) => initErr?.message ?? '').find((message) => message !== '')
+    const dropInDir = version && dropInDirOf(version, Number(patch ?? 0))
     const discards = ours[0]?.exports.DiscardUnpackedLayers
     // A binary without a version is a custom build, and probably recent.
     return {
       version: version ?? [2, 0],
       patch: patch === undefined ? undefined : Number(patch),
       criProblem,
+      ...(dropInDir && { dropInDir }),
       ...(ignoresEmptyServer(text) && { ignoresEmptyServer: true }),
       ...(discards !== undefined && { discardsLayers: discards === 'true' }),
     }

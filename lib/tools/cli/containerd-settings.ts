@@ -94,7 +94,7 @@ export async function configureContainerd(
       )
     return 'ready'
   }
-  const { file, change, foldersRead, warnings } = await openSettings(
+  const { file, files, folders, change, warnings } = await openSettings(
     store.socket,
     certsDir,
     options,
@@ -104,7 +104,7 @@ export async function configureContainerd(
   for (const line of await warnings(transfer?.lazyPulls)) context.note(`warning: ${line}`)
   if (planned.length === 0) {
     const { changedSince } = await import('../../adapters/containerd-config/containerd-files.ts')
-    const isRead = (await changedSince([{ path: file }], store.socket)) === undefined
+    const isRead = (await changedSince(files, store.socket)) === undefined
     const state = isRead
       ? `containerd already reads ${certsDir}`
       : 'config_path is set, but the file changed after containerd started; restart containerd'
@@ -114,7 +114,6 @@ export async function configureContainerd(
   const { lostHostsWarnings, activatedHostsWarning } = await import(
     '../../adapters/hosts-toml/config-path-warnings.ts'
   )
-  const folders = await foldersRead()
   const activated = folders.includes(certsDir) ? undefined : await activatedHostsWarning(certsDir)
   for (const line of [...(await lostHostsWarnings(folders, certsDir)), activated ?? []].flat())
     context.note(`warning: ${line}`)
@@ -134,13 +133,15 @@ async function openSettings(socket: string, certsDir: string, options: Options, 
   const { askContainerd } = await import('../../adapters/containerd-config/running-containerd.ts')
   const { foldersRead, setConfigPath } = await import('../../adapters/containerd-config/registry-change.ts')
   const { containerdCheck } = await import('../../adapters/containerd-config/containerd-check.ts')
+  const { readExistingFiles } = await import('../../adapters/containerd-config/containerd-config.ts')
   const file = await configFile(socket, options.containerdConfig)
   const running = await askContainerd(socket)
-  const { version } = running
+  const files = await readExistingFiles(file, running)
   return {
     file,
-    change: (dryRun: boolean) => setConfigPath({ file, version, certsDir, dryRun, retainLayers }),
-    foldersRead: () => foldersRead(file, version),
+    files,
+    folders: foldersRead(files, running.version),
+    change: (dryRun: boolean) => setConfigPath({ ...running, file, certsDir, dryRun, retainLayers }),
     /** Returns the problems that Starling cannot fix by editing the configuration. */
     async warnings(lazyPulls: boolean | undefined): Promise<string[]> {
       const lines = await containerdCheck({ socket, certsDir, file, lazyPulls }, running).catch(() => [])
@@ -160,9 +161,15 @@ export async function cleanupContainerd(
 ): Promise<boolean> {
   if (store?.type === 'oci-layout') return false
   const { restoreConfigPath } = await import('../../adapters/containerd-config/registry-change.ts')
+  const { askContainerd, defaultDropInDir } = await import(
+    '../../adapters/containerd-config/running-containerd.ts'
+  )
   const file = await configFile(store?.socket ?? defaultSocket, options.containerdConfig)
+  // Without a version, any containerd may have loaded a drop-in of Starling's.
+  const running = store && (await askContainerd(store.socket).catch(() => undefined))
+  const dropInDir = running === undefined ? defaultDropInDir : running.dropInDir
   const dryRun = options.dryRun === true
-  const changes = await restoreConfigPath(file, certsDir, dryRun)
+  const changes = await restoreConfigPath(file, certsDir, dryRun, { dropInDir })
   for (const change of changes) {
     if (dryRun) show(context, change, options)
     else

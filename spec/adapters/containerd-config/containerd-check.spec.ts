@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { utimes, writeFile } from 'node:fs/promises'
+import { mkdir, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it } from 'node:test'
 import { containerdCheck } from '../../../lib/adapters/containerd-config/containerd-check.ts'
@@ -18,6 +18,20 @@ it('reports two directories in config_path even if containerd is unreachable', a
   const line = found.find(({ what }) => what === 'config_path of CRI')
   assert.equal(line?.code, 'CONFIG_PATH_WRONG')
   assert.match(line.detail, /certs\.d:\/etc\/docker/)
+})
+
+it('names the drop-in that containerd loads by default, if its mirrors need a conversion', async () => {
+  await using folder = await tempFolder('cc')
+  const [file, dropInDir] = [join(folder.path, 'config.toml'), join(folder.path, 'conf.d')]
+  await writeFile(file, 'version = 3\n')
+  await mkdir(dropInDir)
+  await writeFile(join(dropInDir, '1.toml'), "[plugins.'io.containerd.cri.v1.images'.registry.mirrors.a]\n")
+  const [line] = await containerdCheck(
+    { socket: join(folder.path, 'none.sock'), certsDir: '/certs.d', file },
+    { version: [2, 4], criProblem: undefined, dropInDir },
+  )
+  assert.equal(line?.code, 'MIRRORS_CONFLICT')
+  assert.ok(line.detail.includes(`from-containerd ${dropInDir}/1.toml`), line.detail)
 })
 
 for (const [minor, importVersion, isLoaded, verdict] of [

@@ -3,7 +3,10 @@ import { mkdir, readdir, readFile, stat, symlink, writeFile } from 'node:fs/prom
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parse } from 'yaml'
-import { readContainerdFiles } from '../../../lib/adapters/containerd-config/containerd-config.ts'
+import {
+  readContainerdFiles,
+  readExistingFiles,
+} from '../../../lib/adapters/containerd-config/containerd-config.ts'
 import { type ContainerdVersion, criSettings } from '../../../lib/adapters/containerd-config/cri-settings.ts'
 import { isSettled } from '../../../lib/adapters/containerd-config/registry-advice.ts'
 import { restoreConfigPath, setConfigPath } from '../../../lib/adapters/containerd-config/registry-change.ts'
@@ -117,11 +120,35 @@ describe('setting config_path', () => {
           const settings = criSettings(await readContainerdFiles(file), version)
           assert.ok(isSettled(settings, certsDir), await readFile(own, 'utf8'))
           assert.deepEqual(await set(file, version), [])
-          await restoreConfigPath(file, certsDir, false, '/none')
+          await restoreConfigPath(file, certsDir, false, { nodeadmDir: '/none' })
           assert.deepEqual(await readdir(join(dir, 'conf.d')), dropIn === '' ? [] : ['99-nvidia.toml'])
         }
       }))
   }
+
+  it('overrides a drop-in that containerd loads by default with one of its own', () =>
+    withFile('version = 3\n', async (file, dir) => {
+      const places = { dropInDir: join(dir, 'conf.d'), nodeadmDir: '/none' }
+      const change = (dryRun: boolean) =>
+        setConfigPath({ ...places, file, version: [2, 4], certsDir, dryRun })
+      await mkdir(places.dropInDir)
+      assert.partialDeepStrictEqual(await change(true), [{ path: file }])
+      await writeFile(join(places.dropInDir, '10.toml'), `${images}]\ndiscard_unpacked_layers = true\n`)
+      assert.deepEqual(
+        (await change(false)).map(({ path }) => path),
+        [join(places.dropInDir, 'zz-starling.toml')],
+      )
+      assert.ok(isSettled(criSettings(await readExistingFiles(file, places), [2, 4]), certsDir))
+      await restoreConfigPath(file, certsDir, false, places)
+      assert.deepEqual(await readdir(places.dropInDir), ['10.toml'])
+    }))
+
+  it('edits a file whose CRI pulls without the transfer service', () =>
+    withFile(`version = 3\n${images}]\nmax_concurrent_downloads = 6\n`, async (file) => {
+      assert.equal((await set(file, [2, 1])).length, 1)
+      assert.equal(criSettings(await readContainerdFiles(file), [2, 1]).configPath, certsDir)
+      assert.deepEqual(await set(file, [2, 1]), [])
+    }))
 
   it('also turns off discard_unpacked_layers and reduces config_path to one directory', () =>
     withFile(
@@ -147,7 +174,7 @@ describe('setting config_path', () => {
       const told = [{ path: file, content: tomlTable(`version = 3\n${spec.containerd.config}`) }]
       assert.ok(isSettled(criSettings(told, [2, 1]), certsDir))
       assert.deepEqual(await setConfigPath(options), [])
-      await restoreConfigPath(file, certsDir, false, dir)
+      await restoreConfigPath(file, certsDir, false, { nodeadmDir: dir })
       assert.deepEqual(await readdir(dir), ['config.toml'])
     }))
 

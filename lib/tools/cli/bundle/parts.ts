@@ -1,7 +1,7 @@
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { readContainerdFiles } from '../../../adapters/containerd-config/containerd-config.ts'
-import { containerdConfigFiles, firstReadable } from '../../../adapters/containerd-config/containerd-files.ts'
+import { findFiles } from '../../../adapters/containerd-config/containerd-check.ts'
+import { askContainerd } from '../../../adapters/containerd-config/running-containerd.ts'
 import type { OpsClient } from '../../../adapters/ops-client/client.ts'
 import type { LoadedConfig } from '../../../base/config/config-file.ts'
 import { shownYaml } from '../../../base/config/effective-document.ts'
@@ -116,9 +116,8 @@ async function hostsFiles(certsDir: string): Promise<BundleFile[]> {
 
 async function containerdFiles({ config, containerdConfig }: BundleSources): Promise<BundleFile[]> {
   const socket = config?.store.type === 'containerd' ? config.store.socket : ''
-  const file = containerdConfig ?? (await firstReadable(containerdConfigFiles(socket)))
-  if (file === undefined) return []
-  return (await readContainerdFiles(file)).map(({ path, content }) => ({
+  const running = await askContainerd(socket).catch(() => undefined)
+  return (await findFiles({ socket, file: containerdConfig }, running)).map(({ path, content }) => ({
     name: `containerd${path}`,
     text: `# ${path}; values that may contain secrets are redacted\n${redactContainerdConfig(content)}`,
   }))

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
 import { withRestart } from '../../../adapters/containerd-config/containerd-check.ts'
-import { readContainerdFiles } from '../../../adapters/containerd-config/containerd-config.ts'
+import { readExistingFiles } from '../../../adapters/containerd-config/containerd-config.ts'
 import {
   changedSince,
   containerdConfigFiles,
@@ -72,7 +72,7 @@ async function inspectContainerd(
   const locate = (path: string) => onHost(root, path)
   const { socket, running, contentRoot } = await findContainerd(root, given.socket)
   const file = configFileOf(root, socket, contentRoot)
-  const files = existsSync(locate(file)) ? await readContainerdFiles(file, locate) : []
+  const files = await readExistingFiles(file, { ...running, locate })
   const settings = criSettings(files, running.version)
   const [configPath] = settings.configPath?.split(':') ?? []
   const usualDir = join(isK0s(socket) ? k0sDropInDir : dirname(file), 'certs.d')
