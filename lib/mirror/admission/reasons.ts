@@ -1,6 +1,7 @@
 // The text of each decision of `admit`, and the operator's next step.
 
 import { advice } from '../../base/core/advice.ts'
+import { blockedPullCause } from '../../base/core/diversion.ts'
 import type { Obstacle } from '../../base/core/lookup.ts'
 import { withSubjects } from '../../base/core/problems.ts'
 import { pageProblem, type TagCheck } from '../../base/core/tag-check.ts'
@@ -145,6 +146,7 @@ export function failureCause(registry: string, check: TagCheck): string {
     case 'no-upstream':
       return `containerd has no endpoint for ${registry}`
     default:
+      if ('isDiverted' in check) return blockedPullCause(check.problem)
       // The rest is advice on Starling's own settings.
       return `unavailable, not found or not authorized; Starling's own request failed: ${check.problem.replace(/;.*/, '')}`
   }

@@ -211,7 +211,7 @@ export class Exchange {
     )
   }
 
-  /** Responds 307 (RFC 9110 §15.4.8). */
+  /** Responds 304 (RFC 9110 §15.4.5). */
   notModified(digest: Digest): void {
     this.reason = { code: 'not-modified', text: 'the client has it already' }
     this.source = 'memory'
