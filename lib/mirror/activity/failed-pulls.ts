@@ -41,7 +41,7 @@ export interface FailedPullsOptions extends Pick<FailingPodsOptions<PodFailure>,
   readonly health: Pick<RegistryHealth, 'list'>
   readonly limitOf?: (registry: string) => RateLimit | undefined
   /** Finds out whether a rate limit or an outage has failed the download of a part. It resolves with the description of any diversion, and never rejects. */
-  readonly checkPart?: (part: RequestedPart, tag: string | undefined) => unknown
+  readonly checkPart?: (part: RequestedPart, tag: string | undefined) => Promise<string | undefined>
   readonly filter: Pick<OfferFilter, 'excludes'>
   readonly clock: Clock
 }
@@ -203,8 +203,7 @@ export class FailedPulls implements FailureObserver {
   /** The downloads that have failed during the check keep an outage as their cause after it has ended, and get any diversion. */
   async #checkPart(part: RequestedPart, tag: string | undefined): Promise<void> {
     const startedMs = this.#options.clock.wallMs()
-    const found = await this.#options.checkPart?.(part, tag)
-    const diversion = typeof found === 'string' ? found : undefined
+    const diversion = await this.#options.checkPart?.(part, tag)
     for (const failure of this.#failures.values()) {
       const { facts, atMs } = failure
       if (facts.step === 'name' || facts.registry !== part.registry || atMs < startedMs) continue

@@ -99,7 +99,7 @@ describe('under a rate limit', () => {
     const changes = {
       pulls: { unserved: () => pull },
       limitOf: () => known[0],
-      checkPart: () => known.push(limit),
+      checkPart: async () => void known.push(limit),
     }
     const failures = failuresWith(down, false, {}, changes)
     const part = { ...name, digest: fakeDigest('a'), isManifest: false }
