@@ -198,7 +198,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       listPods: options.listPods,
       health: upstream.health,
       limitOf: (registry) => upstream.limitOf(registry),
-      checkPart: (part) => client.downloadFailed(part),
+      checkPart: (part, tag) => upstream.downloadFailed(part, tag),
     }),
   )
   const served = new ServedPulls({ records, catalog, images, health: upstream.health })

@@ -4,7 +4,7 @@ import type { BlobName } from '../../base/core/lookup.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
 import { requestBlob } from './blob-request.ts'
-import { diversionIn, isServedOrWithheld, mayServeContainerd, tryInOrder } from './host-response.ts'
+import { isServedOrWithheld, mayServeContainerd, tryInOrder } from './host-response.ts'
 
 export interface BlobAccess {
   /**
@@ -14,7 +14,6 @@ export interface BlobAccess {
   readonly access: 'serves' | 'denied' | 'absent'
   /** The duration of the last request. */
   readonly durationMs: number
-  readonly diversion?: string
 }
 
 /** Never rejects. */
@@ -38,6 +37,5 @@ export async function blobAccess(
   const durationMs = performance.now() - startedMs
   if (last?.status === 200) return { access: 'serves', durationMs }
   const isDenied = last !== undefined && (isServedOrWithheld(last) || mayServeContainerd(last))
-  const diversion = last && diversionIn([last])
-  return { access: isDenied ? 'denied' : 'absent', durationMs, ...(diversion && { diversion }) }
+  return { access: isDenied ? 'denied' : 'absent', durationMs }
 }

@@ -11,6 +11,7 @@ import { systemClock } from '../../base/system/clock.ts'
 import { AnonymousSession } from './anonymous-session.ts'
 import { type BlobAccess, blobAccess } from './availability.ts'
 import { type BlobSample, lendBody, measureBody, requestBlob, type SampleLimits } from './blob-request.ts'
+import { classify } from './classify.ts'
 import type { BodyConsumer } from './connections.ts'
 import type { SilenceTiming } from './endpoint-state.ts'
 import {
@@ -47,6 +48,13 @@ export type { AnonymousProbeResult, ImageProbe, ImageProbeOptions, ManifestName,
 
 /** Returns the hosts that containerd tries for a registry, in order and without the local mirror, or undefined if they are unknown. */
 export type HostsLookup = (registry: string) => Promise<readonly UpstreamHost[] | undefined>
+
+export interface RepeatedDownload {
+  /** Every host has failed, and none because of a rate limit or a diversion. */
+  readonly isFailing: boolean
+  /** The description of a diversion, if the request has met one. */
+  readonly diversion?: string | undefined
+}
 
 export interface SilenceOptions {
   readonly probe?: EndpointProbe
@@ -158,14 +166,22 @@ export class RegistryClient implements Disposable {
 
   /**
    * Call when containerd has failed to download a part. It repeats the request, because no check of a tag meets a limit on downloads.
-   * @returns the description of a diversion, if the request has met one
+   * Never rejects.
    */
-  async downloadFailed(part: BlobName & { readonly isManifest: boolean }): Promise<string | undefined> {
+  async downloadFailed(part: BlobName & { readonly isManifest: boolean }): Promise<RepeatedDownload> {
     const { registry, repository, digest: reference } = part
     void this.limits.recheck(registry)
     const download = { repository, reference, method: 'GET', isBackground: true } as const
-    if (!part.isManifest) return (await this.blobAccess(part)).diversion
-    return diversionIn(await this.requestManifest(registry, download).catch(() => []))
+    const hosts = (await this.hostsOf(registry, reference).catch(() => undefined)) ?? []
+    const requestLayer = (host: UpstreamHost) =>
+      requestBlob(this.#session, host, part, { needsNewToken: true })
+    const requests = part.isManifest
+      ? this.#resolve(registry, hosts, download)
+      : tryInOrder(hosts, requestLayer, isServedOrWithheld)
+    const responses = await requests.catch(() => [])
+    const [found, diversion] = [classify(responses), diversionIn(responses)]
+    const isOutage = responses.length > 0 && found.outcome === 'outage' && found.cause !== 'rate-limit'
+    return { isFailing: isOutage && diversion === undefined, diversion }
   }
 
   /** Like `checkTag`, but it waits for slow hosts, and shortens no pull's wait. */

@@ -1,10 +1,11 @@
 import type { TagName } from '../../base/core/cluster.ts'
 import { describeError } from '../../base/core/errors.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import type { RateLimit } from '../../base/core/rate-limit.ts'
 import { retryTimings } from '../../base/core/retry-timings.ts'
-import { pageProblem, type TagCheck } from '../../base/core/tag-check.ts'
+import { impossibleDigest, pageProblem, type TagCheck } from '../../base/core/tag-check.ts'
 import { within } from '../../base/system/within.ts'
 import type { Availability } from './host-response.ts'
 import type { RegistryClient } from './registry-client.ts'
@@ -42,12 +43,20 @@ export interface UpstreamReach {
   recheck(): void
   /** Records a miss. A later request for the same content suggests that the fallback failed, and triggers a probe. */
   missed(registry: string, target: string): void
+  /**
+   * Call when containerd has failed to download a part. It tests the registry if every host fails for that part. Never rejects.
+   * @returns the description of any diversion
+   */
+  downloadFailed(
+    part: BlobName & { readonly isManifest: boolean },
+    tag: string | undefined,
+  ): Promise<string | undefined>
 }
 
 export interface UpstreamReachOptions {
   readonly client: Pick<
     RegistryClient,
-    'probeRegistry' | 'checkTag' | 'recheckTag' | 'recheckEndpoints' | 'events'
+    'probeRegistry' | 'checkTag' | 'recheckTag' | 'recheckEndpoints' | 'downloadFailed' | 'events'
   > & { readonly limits: Pick<RegistryClient['limits'], 'of' | 'registries'> }
   /**
    * The result of `isReachable` for a registry that cannot be probed because its hosts are unknown. True with containerd,
@@ -89,12 +98,14 @@ function watchMsOf(result: TagCheck, { pull, followsPull }: TagCheckOptions): nu
   return pull || followsPull ? watchMs : 0
 }
 
+const lateResult = (registry: string) =>
+  ({ state: 'down', problem: `${registry} does not respond in time` }) as const
 const failureOf = (error: unknown) => ({ state: 'down', problem: describeError(error) }) as const
 
 export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReach {
   const { client, clock, log, metrics } = options
   const probes = createLru<string, Probe>(maxKnown)
-  /** The time of the last miss for each registry and target, and of the last resulting probe for each registry. */
+  /** The time of the last miss for each registry and target, and of the last resulting request for each registry. */
   const misses = createLru<string, number>(maxKnown)
   const health = new RegistryHealth({
     async request(registry, name, reason) {
@@ -138,7 +149,7 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
       })
     const probe: Probe = {
       result: within(rootWaitMs, finished).catch(() => {
-        const late = { state: 'down', problem: `${registry} does not respond in time` } as const
+        const late = lateResult(registry)
         record(registry, late, {})
         return late
       }),
@@ -146,6 +157,14 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
     }
     probes.set(registry, probe)
     return probe.result
+  }
+
+  /** Whether this is the first call with the key for so long. */
+  function isDue(key: string, intervalMs: number): boolean {
+    const nowMs = clock.monotonicMs()
+    if (nowMs - (misses.peek(key) ?? -Infinity) < intervalMs) return false
+    misses.set(key, nowMs)
+    return true
   }
 
   async function responds(registry: string): Promise<boolean | undefined> {
@@ -171,9 +190,22 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
       if (beforeMs !== undefined && nowMs - beforeMs < retryTimings.backOffMs) return
       misses.set(key, nowMs)
       if (beforeMs === undefined || nowMs - beforeMs >= retryTimings.forgetMs) return
-      if (nowMs - (misses.peek(registry) ?? -Infinity) < missProbeMs) return
-      misses.set(registry, nowMs)
-      void probeRoot(registry).then((result) => record(registry, result, { watchMs }))
+      if (isDue(registry, missProbeMs))
+        void probeRoot(registry).then((result) => record(registry, result, { watchMs }))
+    },
+    async downloadFailed(part, tag) {
+      const { registry, repository, digest, isManifest } = part
+      // The caller cannot group the layers of a pull by digest.
+      if (tag === undefined && !isManifest && !isDue(`layers in ${registry}`, retryTimings.backOffMs))
+        return undefined
+      const { isFailing, diversion } = await client.downloadFailed(part)
+      if (isFailing && !health.isFailing(registry) && isDue(`test of ${registry}`, retryTimings.backOffMs)) {
+        // Only its storage may have failed, so the test requests a name.
+        const name = { registry, repository, tag: tag ?? (isManifest ? digest : impossibleDigest) }
+        const result = await within(probeWaitMs, client.recheckTag(name)).catch(() => lateResult(registry))
+        record(registry, result, { name, watchMs })
+      }
+      return diversion
     },
     limitOf: (registry) => client.limits.of(registry),
     health,

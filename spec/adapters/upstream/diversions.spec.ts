@@ -67,7 +67,10 @@ for (const [title, way] of Object.entries(ways))
       assert.equal((await client.blobAccess(blob)).access, 'denied')
       assert.equal(await client.openBlob(blob, 0), undefined)
       for (const isManifest of [true, false])
-        assert.equal(await client.downloadFailed({ ...blob, isManifest }), problem)
+        assert.deepEqual(await client.downloadFailed({ ...blob, isManifest }), {
+          isFailing: false,
+          diversion: problem,
+        })
       assert.ok(client.hasResponded(name.registry))
       assert.ok(obstructionAdvice(problem).startsWith(`replace ${origin} with`))
       assert.deepEqual([reached(), client.silentEndpoints()], [[], []])

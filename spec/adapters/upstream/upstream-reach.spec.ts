@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
-import { describe, it } from 'node:test'
+import { describe, it, mock } from 'node:test'
 import type { Availability } from '../../../lib/adapters/upstream/host-response.ts'
 import {
   createUpstreamReach,
@@ -8,7 +8,7 @@ import {
 } from '../../../lib/adapters/upstream/upstream-reach.ts'
 import { retryTimings } from '../../../lib/base/core/retry-timings.ts'
 import { eventually } from '../../support/eventually.ts'
-import { recordingLog, recordingMetrics } from '../../support/fake-cluster.ts'
+import { fakeDigest, recordingLog, recordingMetrics } from '../../support/fake-cluster.ts'
 
 describe('upstream reachability', () => {
   function setUp(
@@ -28,6 +28,7 @@ describe('upstream reachability', () => {
         probeRegistry: probe,
         events: new EventEmitter(),
         recheckEndpoints() {},
+        downloadFailed: async () => ({ isFailing: false }),
         limits: { of: () => undefined, registries: () => [] },
         recheckTag: () => new Promise(() => {}),
         checkTag: async () => ({ state: 'no-upstream' }),
@@ -98,6 +99,28 @@ describe('upstream reachability', () => {
         await reach.checkTag({ registry: 'a.io', repository: 'app', tag: '1' }, { hint: true })
         assert.equal(reach.unreachable().length, Number(wasUp && isSilent))
       }
+  })
+
+  it('tests a registry once for its failed downloads, and only if no host has responded to their repetition', async () => {
+    const part = { ...name, digest: fakeDigest('layer'), isManifest: false }
+    for (const [isFailing, result, tests, outages] of [
+      [false, checkTag, 0, 0],
+      [true, async () => ({ state: 'missing', hasCredentials: false }) as const, 1, 0],
+      [true, checkTag, 1, 1],
+    ] as const) {
+      const recheckTag = mock.fn<UpstreamReachOptions['client']['recheckTag']>(result)
+      const { reach } = setUp({}, { downloadFailed: async () => ({ isFailing }), recheckTag })
+      await Promise.all(['1', '2', undefined].map((tag) => reach.downloadFailed(part, tag)))
+      assert.deepEqual([recheckTag.mock.callCount(), reach.unreachable().length], [tests, outages])
+    }
+  })
+
+  it('repeats one download for the layers of a pull by digest', async () => {
+    const downloadFailed = mock.fn(async () => ({ isFailing: false }))
+    const { reach } = setUp({}, { downloadFailed })
+    for (const layer of ['a', 'b'])
+      await reach.downloadFailed({ ...name, digest: fakeDigest(layer), isManifest: false }, undefined)
+    assert.equal(downloadFailed.mock.callCount(), 1)
   })
 
   it('never takes unknown hosts for an outage', async () => {
