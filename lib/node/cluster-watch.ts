@@ -10,6 +10,7 @@ import { upTo } from '../base/system/within.ts'
 import { BootChecks } from '../mirror/activity/boot-checks.ts'
 import { ClusterLoad } from '../mirror/activity/cluster-load.ts'
 import type { NodeLoad } from '../mirror/activity/load.ts'
+import type { LostName } from '../mirror/activity/lost-names.ts'
 import { PortChecks } from '../mirror/activity/port-checks.ts'
 import type { PullLog } from '../mirror/activity/pull-log.ts'
 import type { WaitingPull } from '../mirror/activity/pull-states.ts'
@@ -17,6 +18,7 @@ import { RollCaller, rollCallIntervalMs } from '../mirror/activity/roll-caller.t
 import { defaultRegistryLimits } from '../mirror/registry/limits.ts'
 import { PeerClient } from '../mirror/registry/peers/peer-client.ts'
 import type { PeerNetwork } from '../mirror/wiring/peer-network-parts.ts'
+import { findLostNames } from './find-lost-names.ts'
 
 const portsIntervalMs = 5000
 /** Covers both probes of a port whose packets are dropped. Slower checks appear in the viewer's next request. */
@@ -40,6 +42,8 @@ export interface ClusterWatch extends Service {
   readonly ports: PortChecks
   /** Undefined without a boot entry. */
   readonly boot: BootChecks | undefined
+  /** The images whose last holders this node has seen, and misses. */
+  readonly lostNames: () => Promise<LostName[]>
   /** Updates the roll call and the port checks for a viewer. */
   refresh(): Promise<void>
   /** Updates only the checks of the boot entry. */
@@ -65,6 +69,7 @@ export function createClusterWatch(
   const cluster: ClusterLoad = new ClusterLoad(clock, own, {
     rollCall: (rollCall) => rollCaller?.received(rollCall),
     unlisted: unlistedImages,
+    lost: lostNames,
     async checkPort(peerId) {
       const peer = network()?.membership.get(peerId)
       if (peer !== undefined) await Promise.all([ports.checkUnlessFresh(peer), boot?.checkUnlessFresh(peer)])
@@ -96,6 +101,13 @@ export function createClusterWatch(
     })
   let timers: (() => void)[] = []
 
+  async function lostNames(): Promise<LostName[]> {
+    const catalog = network()?.catalog
+    return catalog
+      ? findLostNames({ members: members(), catalog, rollCall: rollCaller?.latest(), clock })
+      : []
+  }
+
   async function probe(member: Member, timeoutMs: number): Promise<string | undefined> {
     const client = new PeerClient(credentials.current(), defaultRegistryLimits, clock)
     const { peer } = toCandidate(member)
@@ -119,6 +131,7 @@ export function createClusterWatch(
     rollCaller,
     ports,
     boot,
+    lostNames,
     async refresh() {
       await upTo(refreshTimeoutMs, Promise.all([rollCaller?.refresh(), ports.refresh(), boot?.refresh()]))
     },

@@ -147,15 +147,22 @@ it('a node sees failing pulls only with the second entry, and its peers know tha
 })
 
 it('an image stays listed while its only holder is absent', async () => {
+  const witness = await cluster.start('witness')
   const only = await cluster.seed(a)
   const listed = async (...args: string[]) =>
     (await b.run('images', '--output=json', ...args)).includes(only.name)
   await a.stop()
   await shows(new RegExp(`^${only.name} .* a \\(down\\) +no: no-holder$`, 'm'), 'images')
   assert.deepEqual([await listed(), await listed('--replicas-below=2')], [false, true])
-  assert.match((await b.cli('status', '--cluster')).output, /\d+ images have no live holder/)
+  assert.match(
+    (await b.cli('status', '--cluster')).output,
+    /^cluster: +warning$.*^problems: +\d+ images have no live holder/ms,
+  )
+  await b.restart({})
+  await shows(new RegExp(`^${only.name} .* a \\(down\\) +no: no-holder$`, 'm'), 'images')
   await a.start()
   await becomes(async () => (await b.view.cluster()).lostImages, undefined)
+  await witness.stop()
   await cluster.settle()
 })
 

@@ -16,6 +16,7 @@ import {
   maxUnlisted,
   type NodeLoad,
 } from './load.ts'
+import { type LostName, maxReportedLost } from './lost-names.ts'
 import { type ImagePull, maxPullsPerNode, maxPullsSizeBytes } from './pull-codec.ts'
 import type { RollCall } from './roll-call.ts'
 import { sumTraffic, trafficView } from './traffic.ts'
@@ -53,6 +54,14 @@ const pullSurvey: SurveyKind = {
   minCacheMs: 500,
   detailsOf: ({ pullCount }, peerId) => (pullCount ? peerId : undefined),
 }
+/** Every peer that has seen the absent nodes has the same list, so a few peers suffice. */
+const lostSurvey: SurveyKind = {
+  query: { withHealth: false, withLost: true },
+  maxPeers: 16,
+  maxStreams: 16,
+  minCacheMs: 1000,
+  detailsOf: ({ lostCount }) => lostCount || undefined,
+}
 const idOf = (images: readonly UnlistedImage[]) =>
   1 + hash('sha256', JSON.stringify(images), 'buffer').readUIntBE(0, 5)
 const emptyId = idOf([])
@@ -88,6 +97,7 @@ export interface QueryHandlers {
   checkPort(peerId: PeerId): Promise<void>
   pulls(): Promise<readonly ImagePull[]>
   unlisted?(): readonly UnlistedImage[]
+  lost?(): Promise<readonly LostName[]>
 }
 
 export interface LoadNetwork {
@@ -202,6 +212,12 @@ export class ClusterLoad {
     }
   }
 
+  /** Returns the images whose last holders the peers miss. It may list an image several times. */
+  async lost(): Promise<LostName[]> {
+    const { responses } = await this.#cached(lostSurvey)
+    return [...responses.values()].flatMap(({ lost = [] }) => lost)
+  }
+
   /** Sends a roll call to the reachable peers. */
   async announce(rollCall: RollCall): Promise<void> {
     const peers = this.peers().filter(({ state }) => isReachable(state))
@@ -296,7 +312,9 @@ export class ClusterLoad {
     if (query.checkPort) await this.#handlers?.checkPort(from)
     const pulls = query.withPulls ? await this.#handlers?.pulls() : undefined
     const unlisted = query.withUnlisted ? this.#handlers?.unlisted?.().slice(0, maxUnlisted) : undefined
+    const lost = query.withLost ? await this.#handlers?.lost?.() : undefined
     const load = {
+      ...(lost && { lostCount: lost.length, ...(isStream && { lost: lost.slice(0, maxReportedLost) }) }),
       ...(unlisted && { unlistedId: idOf(unlisted), ...(isStream && { unlisted }) }),
       ...this.#own(query.withHealth),
       ...(pulls && { pullCount: pulls.length }),

@@ -5,6 +5,7 @@ import { prefetchStates } from '../../base/core/api/enums.ts'
 import { maxDatagramBodySizeBytes } from '../../base/core/messaging.ts'
 import { type UnlistedImage, unlistedReasons } from '../../base/core/outage-readiness.ts'
 import { type Field, FieldWriter, readVersioned } from '../../base/core/wire.ts'
+import { type LostName, maxReportedLost, readLostName, writeLostName } from './lost-names.ts'
 import { type ProblemSummary, readProblem, shortenedProblem, writeProblem } from './problem-reports.ts'
 import { type ImagePull, maxPullsPerNode, readPull, writePull } from './pull-codec.ts'
 import type { MissingNode, RollCall } from './roll-call.ts'
@@ -45,6 +46,10 @@ export interface NodeLoad {
   readonly unlistedId?: number
   /** The list, which only a stream carries. */
   readonly unlisted?: readonly UnlistedImage[]
+  /** The number of images without a live holder, if it was requested. */
+  readonly lostCount?: number
+  /** Their names, which only a stream carries. */
+  readonly lost?: readonly LostName[]
 }
 
 export interface LoadQuery {
@@ -53,6 +58,7 @@ export interface LoadQuery {
   readonly withDetails?: boolean
   readonly withPulls?: boolean
   readonly withUnlisted?: boolean
+  readonly withLost?: boolean
   /** Requests a check of the sender's registry port before the response. */
   readonly checkPort?: boolean
   /** The sender's roll call, which the response acknowledges. */
@@ -96,7 +102,24 @@ const field = {
   problemCodes: 71,
   seesFailures: 80,
   waitingPull: 90,
+  withLost: 91,
+  lostCount: 92,
+  lost: 93,
 } as const
+/** The fields with a number, besides those before `problem`. */
+const numberFields: ReadonlySet<number> = new Set([
+  field.withPulls,
+  field.checkPort,
+  field.pullCount,
+  field.keptBytes,
+  field.keptBudgetBytes,
+  field.withUnlisted,
+  field.unlistedId,
+  field.withDetails,
+  field.problemCodes,
+  field.withLost,
+  field.lostCount,
+])
 const unlistedField = { reference: 1, reason: 2 } as const
 export const maxUnlisted = 1_000
 const maxReferenceLength = 800
@@ -129,7 +152,8 @@ export function encodeLoadMessage(
   }
   const whole = encode(Infinity)
   if (whole.length <= maxWholeBytes) return whole
-  if (message.type === 'response' && (message.load.pulls ?? message.load.unlisted)) return whole
+  if (message.type === 'response' && (message.load.pulls ?? message.load.unlisted ?? message.load.lost))
+    return whole
   for (let maxLength = maxDatagramBodySizeBytes; ; maxLength = Math.floor(maxLength * 0.8)) {
     const body = encode(maxLength)
     if (body.length <= maxDatagramBodySizeBytes || maxLength === 0) return body
@@ -140,6 +164,7 @@ function writeQuery(writer: FieldWriter, query: LoadQuery, maxNames: number): vo
   const { withHealth, withPulls, checkPort, rollCall } = query
   writer.bool(field.withHealth, withHealth).bool(field.withPulls, withPulls).bool(field.checkPort, checkPort)
   writer.bool(field.withUnlisted, query.withUnlisted).bool(field.withDetails, query.withDetails)
+  writer.bool(field.withLost, query.withLost)
   writer.messages(
     field.rollCall,
     rollCall === undefined ? [] : [rollCall],
@@ -165,6 +190,7 @@ function writeLoad(writer: FieldWriter, load: NodeLoad, maxMessageLength: number
   )
   writer.uint(field.pullCount, load.pullCount)
   writer.messages(field.pull, running, writePull).messages(field.waitingPull, waiting, writePull)
+  writer.uint(field.lostCount, load.lostCount).messages(field.lost, load.lost ?? [], writeLostName)
   writer.uint(field.unlistedId, load.unlistedId)
   writer.messages(field.unlisted, load.unlisted ?? [], (entry, { reference, reason }) => {
     entry.string(unlistedField.reference, reference.slice(0, maxReferenceLength))
@@ -200,6 +226,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   const pulls: ImagePull[] = []
   const upstreams: UpstreamView[] = []
   const unlisted: UnlistedImage[] = []
+  const lost: LostName[] = []
   let rollCall: RollCall | undefined
   const optional: {
     -readonly [Key in
@@ -212,22 +239,14 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
   readVersioned(
     body,
     (part) => {
-      const isNumber =
-        part.number < field.problem ||
-        (part.number >= field.withPulls && part.number <= field.pullCount) ||
-        part.number === field.withUnlisted ||
-        part.number === field.unlistedId ||
-        part.number === field.withDetails ||
-        part.number === field.problemCodes ||
-        part.number === field.keptBytes ||
-        part.number === field.keptBudgetBytes
-      if (isNumber) numbers.set(part.number, part.uint())
+      if (part.number < field.problem || numberFields.has(part.number)) numbers.set(part.number, part.uint())
       else if (part.number === field.rollCall) rollCall = readRollCall(part)
       else if (part.number === field.pull && pulls.length < maxPullsPerNode) pulls.push(readPull(part))
       else if (part.number === field.waitingPull && pulls.length < maxPullsPerNode)
         pulls.push({ ...readPull(part), isWaiting: true })
       else if (part.number === field.unlisted && unlisted.length < maxUnlisted)
         unlisted.push(readUnlisted(part))
+      else if (part.number === field.lost && lost.length < maxReportedLost) lost.push(...readLostName(part))
       else if (part.number === field.configRevision) optional.configRevision = part.string()
       else if (part.number === field.seesFailures) optional.seesFailures = part.bool()
       else if (part.number === field.prefetches)
@@ -255,6 +274,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
       withPulls: read(field.withPulls) !== 0,
       checkPort: read(field.checkPort) !== 0,
       ...(numbers.has(field.withUnlisted) && { withUnlisted: true }),
+      ...(numbers.has(field.withLost) && { withLost: true }),
       ...(numbers.has(field.withDetails) && { withDetails: true }),
       ...(rollCall && { rollCall }),
     }
@@ -271,6 +291,7 @@ export function decodeLoadMessage(body: Uint8Array): LoadMessage | undefined {
     ...(numbers.has(field.sinceMs) && { health: { problems, totals, downPeers, ...optional, ...space } }),
     ...(numbers.has(field.pullCount) && { pullCount: read(field.pullCount), pulls }),
     ...(numbers.has(field.unlistedId) && { unlistedId: read(field.unlistedId), unlisted }),
+    ...(numbers.has(field.lostCount) && { lostCount: read(field.lostCount), lost }),
   }
   return { type: 'response', id, load }
 }

@@ -10,7 +10,7 @@ import { activityViews } from './activity-views.ts'
 import { drainView, thoroughDrainView, withImports } from './drain-view.ts'
 import { withAuthorization } from './explain-private.ts'
 import { listViews } from './list-views.ts'
-import { lostImages, withLostImages } from './lost-images.ts'
+import { lostViews, withLostImages } from './lost-images.ts'
 import { readyView, statusView } from './node-status.ts'
 import { imageViews, peerViews, whereView } from './node-view.ts'
 import { outageCounter } from './outage-count.ts'
@@ -62,11 +62,9 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     clock,
   })
   const lost = async () => {
-    const { catalog, membership } = mirror.network() ?? {}
-    const rollCall = sources.activity.rollCaller?.latest()
-    return catalog && membership
-      ? lostImages({ members: membership.members(), catalog, rollCall, clock })
-      : []
+    const { lostNames, cluster } = sources.activity
+    const [own, reported] = await Promise.all([lostNames(), cluster.lost()])
+    return lostViews(own, reported, cluster.peers())
   }
   const activity = activityViews(sources, where, () => sources.spread.view().fetching)
   const setOutageMetrics = outageMetrics(outage, sources, sources.metrics)
@@ -90,9 +88,9 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     request: (id) => sources.requests.get(id),
     ...activity,
     async cluster() {
-      const view = await activity.cluster()
-      const { length } = await lost()
-      return length === 0 ? view : { ...view, lostImages: length }
+      const [view, { length }] = await Promise.all([activity.cluster(), lost()])
+      if (length === 0) return view
+      return { ...view, health: view.health === 'healthy' ? 'warning' : view.health, lostImages: length }
     },
     metrics() {
       setStateMetrics(sources.metrics, sources, exportedProblems)

@@ -12,7 +12,8 @@ import { problemCodes } from '../../../lib/base/core/problems.ts'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import { ClusterLoad } from '../../../lib/mirror/activity/cluster-load.ts'
 import { decodeLoadMessage, encodeLoadMessage, type NodeLoad } from '../../../lib/mirror/activity/load.ts'
-import { fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
+import type { LostName } from '../../../lib/mirror/activity/lost-names.ts'
+import { fakeDigest, fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
 import { fakeLoad } from '../../support/fake-health.ts'
 import { outageLoad } from '../../support/fake-outage.ts'
 import { fc } from '../../support/fast-check.ts'
@@ -147,7 +148,13 @@ test('ignores messages of an unknown version or type', () => {
 })
 
 /** Connects this node to peers that run the real protocol, and counts the streams. */
-function connect(peers: readonly { load?: NodeLoad; unlisted?: readonly UnlistedImage[] | undefined }[]) {
+function connect(
+  peers: readonly {
+    load?: NodeLoad
+    unlisted?: readonly UnlistedImage[] | undefined
+    lost?: readonly LostName[]
+  }[],
+) {
   const members = peers.map((_, index) => ({
     ...fakeMember(`node-${index}`),
     endpoints: [{ host: '127.0.0.2', port: index }],
@@ -155,11 +162,15 @@ function connect(peers: readonly { load?: NodeLoad; unlisted?: readonly Unlisted
   const listeners = new Map<PeerId, Parameters<DatagramTransport['onDatagram']>[0]>()
   const handlers = new Map<PeerId, Parameters<PeerRpc['handle']>[1]>()
   let streams = 0
-  function nodeOf({ record: { peerId } }: Member, { load = loadOf(0), unlisted }: (typeof peers)[number]) {
+  function nodeOf(
+    { record: { peerId } }: Member,
+    { load = loadOf(0), unlisted, lost }: (typeof peers)[number],
+  ) {
     const others = { rollCall() {}, checkPort: async () => {}, pulls: async () => [] }
     const node = new ClusterLoad(systemClock, () => load, {
       ...others,
       ...(unlisted && { unlisted: () => unlisted }),
+      ...(lost && { lost: async () => lost }),
     })
     node.use({
       membership: fakeMembership([self, ...members]),
@@ -189,6 +200,14 @@ test('collects each distinct list of unlisted images over one stream, and counts
   const { viewer, streams } = connect(lists.map((unlisted) => ({ unlisted })))
   const { images, unreportedNodes } = await viewer.unlisted()
   assert.deepEqual([images, unreportedNodes, streams()], [[local, gone, local], 1, 2])
+})
+
+test('collects the lost images over one stream, from peers of which some know none', async () => {
+  const lost = [
+    { registry: 'r.test', repository: 'app', tag: '', digest: fakeDigest('app'), lastHolders: ['a', 'b'] },
+  ]
+  const { viewer, streams } = connect([{}, { lost: [] }, { lost }, { lost }])
+  assert.deepEqual([await viewer.lost(), streams()], [lost, 1])
 })
 
 test('fetches a health report over a stream only if it exceeds a datagram, and from at most 64 peers', async () => {

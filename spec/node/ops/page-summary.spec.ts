@@ -96,10 +96,10 @@ describe('the dashboard headline', () => {
       ['left', 'warning'],
       ['dead', 'bad'],
     ] as const) {
-      const { level, traffic } = headline(view.status(), [], {
-        ...fakeClusterHealth({ 'node-2': state }),
-        lostImages: 2,
-      })
+      const cluster = { ...fakeClusterHealth({ 'node-2': state }), lostImages: 2 }
+      const { level, nodes, traffic } = headline(view.status(), [], cluster)
+      assert.doesNotMatch(nodes, /no problems/)
+      assert.match(causesOf(cluster, String).at(-1)?.title ?? '', /^2\simages have no live holder$/)
       assert.deepEqual([level, /^2\simages have no live holder/.test(traffic)], [expected, true])
     }
   })

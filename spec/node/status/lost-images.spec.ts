@@ -3,7 +3,8 @@ import { it } from 'node:test'
 import type { ImagesQuery } from '../../../lib/base/core/ops-view.ts'
 import type { MemberState } from '../../../lib/base/core/peer.ts'
 import type { DatedRollCall } from '../../../lib/mirror/activity/roll-call.ts'
-import { lostImages, withLostImages } from '../../../lib/node/status/lost-images.ts'
+import { findLostNames } from '../../../lib/node/find-lost-names.ts'
+import { lostViews, withLostImages } from '../../../lib/node/status/lost-images.ts'
 import { digestOf } from '../../cluster/catalog/replica/support.ts'
 import { fakeMember } from '../../support/fake-cluster.ts'
 import { fakeNodeView } from '../ops/fake-node-view.ts'
@@ -21,7 +22,9 @@ const tags = ['2', '1'].map((tag) => ({
 /** Each of the nodes has held both tags. */
 function lostWith(names: readonly string[], state: MemberState, minutes = 0, rollCall?: DatedRollCall) {
   const members = names.map((name) => ({ ...fakeMember(name), state, sinceMs: nowMs - minutes * 60_000 }))
-  return lostImages({ members, catalog: { lostTags: () => tags }, rollCall, clock })
+  return findLostNames({ members, catalog: { lostTags: () => tags }, rollCall, clock }).then((own) =>
+    lostViews(own, [], members),
+  )
 }
 
 it('an image stays listed while its last holder counts as down, and for ten minutes after a removal', async () => {
@@ -60,6 +63,13 @@ it('a lost image appears once, with all of its last holders', async () => {
     { tag: '1', ...common },
     { tag: '2', ...common },
   ])
+})
+
+it("a node that has started later lists its peers' lost images once, until a holder returns", () => {
+  const reported = [...tags, ...tags].map((tag) => ({ ...tag, lastHolders: ['a'] }))
+  const namesWith = (state: MemberState) =>
+    lostViews([], reported, [{ ...fakeMember('a'), state }]).map(({ reference }) => reference)
+  assert.deepEqual([namesWith('left'), namesWith('alive')], [['r.test/app:1', 'r.test/app:2'], []])
 })
 
 it('lost images precede the others on request, in pages of any size', async () => {

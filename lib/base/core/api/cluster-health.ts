@@ -71,7 +71,7 @@ export const nodeHealth = object(
 
 export const clusterHealth = object(
   {
-    /** The first of these values that any node has. At best `unknown` until this node has joined. */
+    /** The first of these values that any node has. At best `unknown` until this node has joined, and `warning` with `lostImages`. */
     health: choice('error', 'unknown', 'warning', 'healthy'),
     /** The number of nodes with each health. */
     counts: object({ healthy: number, warning: number, error: number, unknown: number, left: number }),

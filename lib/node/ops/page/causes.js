@@ -1,5 +1,6 @@
 // The dashboard and `starling status --cluster` both show one entry for each cause, with this module.
 
+import { lostText } from './image-words.js'
 import { groupProblems, podsOf } from './problem-groups.js'
 import { noFailureText, unwatchedNodes } from './unwatched.js'
 import { counted, someOf } from './words.js'
@@ -85,6 +86,7 @@ export function causesOf(cluster, timeText) {
   return [
     ...down.map((view) => outageCause(view, byOutage.get(view) ?? [], failing, timeText)),
     ...downCauses(nodes.filter(isDown)),
+    ...lostCauses(cluster),
     // A full disk precedes the pulls that it fails.
     ...byCode.filter(({ code }) => code === 'DISK_FULL'),
     ...pullCauses(failuresOf(failing)),
@@ -191,6 +193,16 @@ function pullCauses(failures) {
   const { size } = new Set(failures.flatMap(({ images }) => images))
   const title = `${counted(size, 'image')} cannot be pulled${forPods(failures.flatMap(({ pods }) => pods))}`
   return size === 0 ? [] : [cause({ code: 'PULL_FAILING', title, failures })]
+}
+
+/** @param {ClusterHealthView} cluster */
+function lostCauses(cluster) {
+  const title = lostText(cluster).replace(/\.$/, '')
+  const details = [
+    'their last holders are absent, so a pull needs the registry; the list of images names them first',
+  ]
+  const fixes = ['Restart the nodes that had them, or pull them again']
+  return title === '' ? [] : [cause({ title, details, fixes })]
 }
 
 /**

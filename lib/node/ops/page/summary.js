@@ -94,6 +94,8 @@ function nodesHeadline(peers, cluster) {
     return { level: 'bad', nodes: `${[count, ...states].join(', ')}.` }
   }
   const level = error > 0 ? 'bad' : states.length > 0 ? 'warning' : 'good'
+  if (states.length === 0 && cluster.lostImages)
+    return { level, nodes: `${counted(all, 'node is', 'nodes are')} up.` }
   return { level, nodes: `${counted(all, 'node')}, ${states.join(', ') || 'no problems'}.` }
 }
 
