@@ -5,7 +5,10 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { stringify } from 'yaml'
 import { setConfigPath } from '../../lib/adapters/containerd-config/registry-change.ts'
-import { parseContainerdVersion } from '../../lib/adapters/containerd-config/running-containerd.ts'
+import {
+  defaultDropInDir,
+  parseContainerdVersion,
+} from '../../lib/adapters/containerd-config/running-containerd.ts'
 import { initTrust } from '../../lib/cluster/trust/init.ts'
 import { containerdAvailable, startContainerd } from '../support/containerd.ts'
 import type { ContainerdRelease } from '../support/containerd-release.ts'
@@ -33,7 +36,9 @@ describe('a CRI pull', { skip }, () => {
       it(`with containerd ${release.series}: ${title}`, { skip: release.skip }, () => act(release))
 
     test('uses the mirror after starling configure --containerd has set config_path', async () => {
-      const own = execFileSync(program, ['config', 'default'], { encoding: 'utf8' })
+      const defaults = execFileSync(program, ['config', 'default'], { encoding: 'utf8' })
+      // From 2.2, these import the machine's own directory, in which Starling would then write its drop-in.
+      const own = defaults.replaceAll(defaultDropInDir, 'conf.d')
       for (const text of [own, 'version = 2\n', 'oom_score = 0\n']) {
         const { pull, criProblem } = await effectOf(release, text, configured)
         assert.deepEqual([pull, criProblem], ['asks the mirror', undefined], text.slice(0, 200))
