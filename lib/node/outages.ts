@@ -2,7 +2,7 @@
 
 import { advice } from '../base/core/advice.ts'
 import type { CatalogService } from '../base/core/cluster.ts'
-import { complete } from '../base/core/compose.ts'
+import { complete, merge } from '../base/core/compose.ts'
 import { isDigest } from '../base/core/digest.ts'
 import { StarlingError } from '../base/core/errors.ts'
 import { isObject } from '../base/core/is-object.ts'
@@ -22,6 +22,7 @@ import { OutageFacts, type UseRecords } from '../mirror/admission/outage-facts.t
 import type { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
 import type { OutageHints } from '../mirror/tags/outage-hints.ts'
 import type { PullAttempts } from '../mirror/tags/pull-attempts.ts'
+import { tagOf } from '../mirror/tags/pull-records.ts'
 import { newest } from '../mirror/tags/rules/builds.ts'
 import type { TagNotes } from '../mirror/tags/tag-notes.ts'
 import type { LastUse, PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/peer-network-parts.ts'
@@ -70,14 +71,14 @@ export function createOutages(
     hasRun: userRecords(catalog, settings, clock, (build, userId) => lastUseMs?.(build, userId)),
     buildsIn: ({ registry, repository }) =>
       hasRecords(settings()) ? catalog.builds(registry, repository) : [],
-    isOwn: ({ registry, repository, reference: tag }, digest) =>
-      notes.isOwn({ registry, repository, tag }, digest),
-    taggedMs({ registry, repository, reference: tag }, digest) {
-      if (isDigest(tag)) return undefined
-      const [name, mark] = [{ registry, repository, tag }, tagMark({ registry, repository, digest }, tag)]
+    isOwn: (name, digest) => notes.isOwn(tagOf(name), digest),
+    taggedMs(pulled, digest) {
+      if (isDigest(pulled.reference)) return undefined
+      const name = tagOf(pulled)
+      const mark = tagMark(merge(name, { digest }), name.tag)
       const times = catalog
         .markValues(
-          registry,
+          name.registry,
           mark.repository,
         )(mark.text)
         .map(({ value }) => value)
@@ -88,11 +89,12 @@ export function createOutages(
   }
   const silence = new SilentRegistries(
     complete({
-      check: ({ registry, repository, reference: tag }) =>
-        upstream.checkTag(
-          { registry, repository, tag },
-          { stopsAtLogin: true, findsPages: true, pull: { hasSecondEntry: true } },
-        ),
+      check: (image) =>
+        upstream.checkTag(tagOf(image), {
+          stopsAtLogin: true,
+          findsPages: true,
+          pull: { hasSecondEntry: true },
+        }),
       fails: async (image) => (await images.witnesses.check(image, 'patient')) === 'down',
       hasJustRefused: (image) => attempts.refusalOf(image) !== undefined,
       hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
@@ -101,7 +103,6 @@ export function createOutages(
       clock,
     }),
   )
-  const tagOf = ({ registry, repository, reference: tag }: PulledName) => ({ registry, repository, tag })
   const endsAtLimit = shareReads((name: PulledName) => client.endsAtLimit(tagOf(name)))
   const namespaces = new OutageFacts({
     limits: new LimitedPulls({

@@ -7,6 +7,7 @@ import { type Problem, problem } from '../../base/core/problems.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { within } from '../../base/system/within.ts'
 import { isSameName, listingMs, type PulledName, pullingPods } from '../access/rules/pulling-pods.ts'
+import { pulledNameOf } from '../tags/pull-records.ts'
 import { nameOf } from '../tags/tag-pulls.ts'
 import type { RecordedTag } from './tag-facts.ts'
 
@@ -32,10 +33,10 @@ export class ReplacedBuilds {
   }
 
   /** False if the pull's policy is unknown. Never rejects. */
-  async isAccepted({ registry, repository, tag }: TagName): Promise<boolean> {
+  async isAccepted(name: TagName): Promise<boolean> {
     const { listPods } = this.#options
     const pods = listPods ? await within(listingMs, listPods()).catch(() => []) : []
-    return acceptAnyBuild(pods, { registry, repository, reference: tag })
+    return acceptAnyBuild(pods, pulledNameOf(name))
   }
 
   decided(name: TagName, decision: RecordedTag): void {

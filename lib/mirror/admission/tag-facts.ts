@@ -149,11 +149,15 @@ export class TagFacts {
       choosing ??= builds.choose(name, { platform, only })
       return choosing
     }
+    // If the check stalls, the registry may be down, and the pull will need the cluster's build. The choice then starts in parallel,
+    // so that the pull does not wait for it after the check.
+    let checking: Promise<TagCheck> | undefined
     const check = () => {
-      // If the check stalls, the registry may be down, and the pull will need the cluster's build. The choice then starts in parallel,
-      // so that the pull does not wait for it after the check.
-      within(stallMs, startCheck()).catch(choose)
-      return startCheck()
+      if (checking === undefined) {
+        checking = startCheck()
+        within(stallMs, checking).catch(choose)
+      }
+      return checking
     }
     const sources: FactSources<OpenFacts> = {
       isImport: async () =>

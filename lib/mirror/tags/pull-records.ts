@@ -48,6 +48,13 @@ export const pulledNameOf = ({ registry, repository, tag }: TagName): PulledName
   reference: tag,
 })
 
+/** A digest stands in the place of the tag. */
+export const tagOf = ({ registry, repository, reference }: PulledName): TagName => ({
+  registry,
+  repository,
+  tag: reference,
+})
+
 /** One record for each name that this node has recently pulled. */
 export class PullRecords {
   readonly #records = createLru<string, PulledNameRecord>(maxNames)

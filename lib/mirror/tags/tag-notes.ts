@@ -13,6 +13,7 @@ import { HeldNames } from '../access/held-names.ts'
 import { type LocalImage, localImages } from '../access/imported-images.ts'
 import { manifestKey } from '../access/verdict.ts'
 import { maxNotes, type OwnNote, type SavedNotes } from './notes-file.ts'
+import { tagOf } from './pull-records.ts'
 import { isDeliberate, isOfImport } from './rules/builds.ts'
 import { inheritedNote, keptNote, nextSequence, preloadedNote, servedNote } from './rules/next-note.ts'
 import { buildKey, nameOf, type TagPulls } from './tag-pulls.ts'
@@ -33,11 +34,6 @@ export interface TagNotesOptions {
   readonly clock: Clock
 }
 
-const tagOf = ({ registry, repository, reference }: LocalImage): TagName => ({
-  registry,
-  repository,
-  tag: reference,
-})
 const statementOf = ({ kind, digest, sequence }: TagNote): TagNote => ({ kind, digest, sequence })
 
 /**
