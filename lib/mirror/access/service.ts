@@ -30,6 +30,7 @@ import { askPeer, decodeQueries, encodeReport } from './messages.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
 import { checkPull } from './pull-checks.ts'
 import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
+import { takeTurns } from './request-turns.ts'
 import type { Audience } from './shared-evidence.ts'
 import type { UnverifiedRegistry } from './unverified-registries.ts'
 import type { HeldImage } from './verdict.ts'
@@ -104,10 +105,16 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     held: () => grants.pulledImages(),
     file: withdrawalsFile(options.config.dataDir, options.log),
   })
+  const inTurn = takeTurns(options.clock)
   const images = new OpenImages({
     ...options,
     withdrawals,
-    endpoints,
+    // Its own requests are all periodic.
+    endpoints: {
+      refresh: (registry) => endpoints.refresh(registry),
+      stateOf: (registry, source) => endpoints.stateOf(registry, source),
+      probeImage: (name, how) => inTurn(name.registry, () => endpoints.probeImage(name, how)),
+    },
     evidence,
     grants,
     askPeers: (query, audience) =>
@@ -121,6 +128,7 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     evidence,
     grants,
     rankOf,
+    inTurn,
     peers: images.peers,
   })
   const airGaps = new AirGaps({ client: options.client, unverified: images.unverified, clock: options.clock })

@@ -1,4 +1,4 @@
-import type { ImageProbe } from '../../adapters/upstream/registry-client.ts'
+import type { ImageProbe, ImageProbeOptions } from '../../adapters/upstream/registry-client.ts'
 import { readPlatformParts } from '../../base/archive/image-parts.ts'
 import type { CatalogService } from '../../base/core/cluster.ts'
 import { isDigest } from '../../base/core/digest.ts'
@@ -11,6 +11,7 @@ import type { Endpoints } from './endpoints.ts'
 import type { Evidence } from './evidence.ts'
 import type { Grants } from './grants.ts'
 import { heldDigests } from './held-digests.ts'
+import type { InTurn } from './request-turns.ts'
 import {
   briefPauseMs,
   closesImage,
@@ -41,6 +42,12 @@ const maxTracked = 8_192
 /** A pull causes a check by `digest` or by `name`. A `scheduled` one is by name too, and the other holders learn its time. */
 type CheckKind = 'digest' | 'name' | 'scheduled'
 
+/** Sends one request of a check. Never rejects. */
+type Send = (
+  name: ManifestName,
+  options?: Pick<ImageProbeOptions, 'downloads'>,
+) => Promise<ImageProbe | undefined>
+
 /** An image's next check. Its times are monotonic, because a response's own time may come from a wrong clock. */
 interface Schedule {
   /** The response that it follows. */
@@ -54,6 +61,7 @@ interface Schedule {
 export interface WithdrawalChecksOptions {
   readonly withdrawals: Withdrawals
   readonly endpoints: Pick<Endpoints, 'probeImage'>
+  readonly inTurn: InTurn
   readonly evidence: Pick<Evidence, 'verdict'>
   readonly peers: Pick<SharedEvidence, 'learn'>
   readonly grants: Pick<Grants, 'of' | 'pulledImages' | 'withheld'>
@@ -77,6 +85,8 @@ export class WithdrawalChecks {
   readonly #schedules = createLru<string, Schedule>(maxTracked)
   /** By registry and `#groupOf`. */
   readonly #pausedUntilMs = createLru<string, number>(maxTracked)
+  /** The keys of `#pausedUntilMs` whose scheduled check is running. */
+  readonly #checking = new Set<string>()
   /** The repositories whose images are being rechecked after a refusal. */
   readonly #refusing = new Set<string>()
   #round: { readonly image: HeldImage; readonly group: Group }[] = []
@@ -126,20 +136,26 @@ export class WithdrawalChecks {
       ]
     }
     const index = this.#round.findIndex(
-      ({ image, group }) => nowMs >= (this.#pausedUntilMs.peek(`${image.registry} ${group}`) ?? nowMs),
+      ({ image: { registry }, group }) =>
+        nowMs >= (this.#pausedUntilMs.peek(`${registry} ${group}`) ?? nowMs) &&
+        (group === 'closed' || !this.#checking.has(`${registry} closed`)),
     )
     const [next] = index < 0 ? [] : this.#round.splice(index, 1)
     if (next === undefined || !this.#isDue(next.image)) return
     const { image, group } = next
+    const key = `${image.registry} ${group}`
     // The pause also keeps further steps from a registry that is slow.
-    this.#pausedUntilMs.set(`${image.registry} ${group}`, nowMs + failurePauseMs[group])
+    this.#pausedUntilMs.set(key, nowMs + failurePauseMs[group])
     this.#scheduleOf(image).dueMs = nowMs
-    if (await this.#check(image, 'scheduled')) this.#pausedUntilMs.delete(`${image.registry} ${group}`)
+    this.#checking.add(key)
+    if (await this.#check(image, 'scheduled')) this.#pausedUntilMs.delete(key)
+    this.#checking.delete(key)
   }
 
   /** Call when the registry has served an image. */
   #resume(registry: string): void {
-    for (const group of Object.keys(failurePauseMs)) this.#pausedUntilMs.delete(`${registry} ${group}`)
+    for (const key of [`${registry} closed`, `${registry} open`])
+      if (!this.#checking.has(key)) this.#pausedUntilMs.delete(key)
   }
 
   #groupOf(image: HeldImage): Group {
@@ -205,17 +221,15 @@ export class WithdrawalChecks {
   async #check(image: HeldImage, kind: CheckKind): Promise<boolean> {
     const { withdrawals, grants, isInUse } = this.#options
     const before = withdrawals.latest(image)
-    // A known rate limit can outlast its end by minutes, unless a pull meets it.
-    const ignoresPause = kind === 'scheduled' && closesImage(stateOf(before))
+    const send = this.#senderFor(kind, closesImage(stateOf(before)))
     let response =
       kind === 'digest'
-        ? (await this.#request(byDigest(image, image.digest))).response
-        : await this.#requestByName(image, ignoresPause)
+        ? (await this.#request(byDigest(image, image.digest), send)).response
+        : await this.#requestByName(image, send)
     // Harbor blocks only the platform manifests of an index, and its retention policies count only downloads.
-    if (response === 'served' && stateOf(before) === 'blocked')
-      response = await this.#download(image, ignoresPause)
+    if (response === 'served' && stateOf(before) === 'blocked') response = await this.#download(image, send)
     else if (response === 'served' && kind === 'scheduled' && isInUse?.(image) !== false)
-      response = (await this.#download(image, ignoresPause)) ?? response
+      response = (await this.#download(image, send)) ?? response
     if (response === undefined) return false
     if (response === 'served') this.#resume(image.registry)
     // A response that has arrived during this request may be the newer one.
@@ -227,25 +241,39 @@ export class WithdrawalChecks {
     return true
   }
 
+  #senderFor(kind: CheckKind, isClosed: boolean): Send {
+    const { endpoints, inTurn } = this.#options
+    // A known rate limit can outlast its end by minutes, unless a pull meets it.
+    const ignoresPause = kind === 'scheduled' && isClosed
+    return ({ registry, repository, reference }, options) => {
+      const request = () =>
+        endpoints
+          .probeImage(
+            { registry, repository, reference },
+            { held: [], isPatient: true, ignoresPause, ...options },
+          )
+          .catch(() => undefined)
+      // A closed image takes no turns for its downloads, so that many of them can reopen within a minute.
+      return kind === 'scheduled' && !(isClosed && options?.downloads) ? inTurn(registry, request) : request()
+    }
+  }
+
   /**
    * A deleted tag is worth a report, even if its manifest remains. The deletion of a build that its tag has left is routine.
    * No deletion ends a refusal or a block, so a closed build then needs a request of its own.
    */
-  async #requestByName(image: HeldImage, ignoresPause: boolean): Promise<ResponseState | undefined> {
-    const { response, served } = await this.#request(image, ignoresPause)
+  async #requestByName(image: HeldImage, send: Send): Promise<ResponseState | undefined> {
+    const { response, served } = await this.#request(image, send)
     const isClosed = closesImage(this.#options.withdrawals.stateOf(image))
     const isSettled =
       response === undefined || (response === 'deleted' && !isClosed) || served.includes(image.digest)
     if (isSettled || isDigest(image.reference)) return response
-    const ofBuild = (await this.#request(byDigest(image, image.digest), ignoresPause)).response
+    const ofBuild = (await this.#request(byDigest(image, image.digest), send)).response
     return ofBuild === 'deleted' && !isClosed ? 'served' : ofBuild
   }
 
-  async #request(image: HeldImage, ignoresPause = false) {
-    const { registry, repository, reference } = image
-    const probe = await this.#options.endpoints
-      .probeImage({ registry, repository, reference }, { held: [], isPatient: true, ignoresPause })
-      .catch(() => undefined)
+  async #request(image: HeldImage, send: Send) {
+    const probe = await send(image)
     const isRefused = probe?.refusedSources && (await this.#cameFrom(image, probe.refusedSources))
     const response: ResponseState | undefined =
       probe?.result === 'given' ? 'served' : isRefused ? 'refused' : probe?.denial
@@ -253,13 +281,10 @@ export class WithdrawalChecks {
   }
 
   /** Downloads the manifests that a pull on this machine would. The last response decides. */
-  async #download(image: HeldImage, ignoresPause: boolean): Promise<ResponseState | undefined> {
-    const options = { held: [], isPatient: true, downloads: true, ignoresPause } as const
+  async #download(image: HeldImage, send: Send): Promise<ResponseState | undefined> {
     let probe: ImageProbe | undefined
     await readPlatformParts(image, hostPlatform(), async (digest) => {
-      probe = await this.#options.endpoints
-        .probeImage(byDigest(image, digest), options)
-        .catch(() => undefined)
+      probe = await send(byDigest(image, digest), { downloads: true })
       return probe?.body
     })
     return probe?.result === 'given' ? 'served' : probe?.denial

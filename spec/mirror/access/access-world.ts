@@ -139,6 +139,7 @@ export async function startWorld(script: Script, exceptions: GivenAccess['public
     const rankOf = () => live().indexOf(announced)
     const checks = new WithdrawalChecks({
       isInUse: () => state.isInUse,
+      inTurn: (_, request) => request(),
       peers: { learn: (...query) => images.peers.learn(...query) },
       withdrawals,
       endpoints,

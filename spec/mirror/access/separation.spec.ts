@@ -146,6 +146,7 @@ separates('a running check of a withdrawn image', ofManifest, ({ node }) => [
     for (const one of [image, name]) withdrawals.record(one, 'blocked', true)
     const requested: object[] = []
     const checks = new WithdrawalChecks({
+      inTurn: (_, request) => request(),
       ...node,
       withdrawals,
       catalog: { ...fakeCatalog({ registries: [] }), hasLocal: () => true },
