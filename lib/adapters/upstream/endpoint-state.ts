@@ -10,6 +10,8 @@ export const silenceTiming = {
   /** Until the endpoint is silent. An older probe would notice a recovery late, because TCP backs off. */
   probeIntervalMs: 5_000,
   idleIntervalMs: 60_000,
+  /** A busy endpoint gets no probe for this long. With the head start, a pull that only containerd can resolve is 8 s late. */
+  busyMs: 7_000,
   /** A failed pull is evidence for this long, if nothing would notice a recovery. */
   unwatchedMs: 10_000,
   /** An endpoint for which no pull has waited is watched for this long after the last hint. */
@@ -23,6 +25,7 @@ export interface EndpointState {
   readonly sinceMs: number
   /** The challenges, redirects and tokens that precede the stall. Receiving them again shows no recovery. */
   readonly steps: number
+  /** The start of the last probe. It is later if a busy endpoint has postponed the next one. */
   readonly probedMs: number
   /** The start of the last pull. The node is idle `idleIntervalMs` later. */
   readonly pulledMs: number
@@ -64,6 +67,8 @@ export type EndpointEvent =
     }
   /** Starling's own request has failed quickly while containerd's stall, so it takes another route and cannot show a recovery. */
   | { readonly type: 'other-route' }
+  /** The API root responds while a pull's request waits, so the probe was skipped. */
+  | { readonly type: 'busy' }
   /** Another node or endpoint has seen a recovery. */
   | { readonly type: 'recovery-hint' }
   /** An earlier host serves the pull for which the endpoint is watched. */
@@ -99,6 +104,11 @@ export function nextState(
     }
     case 'recovery-hint':
       return state ? { ...probing({ ...state, requestedMs: nowMs }), startsRequest: true } : { state }
+    case 'busy': {
+      if (state === undefined) return { state }
+      const lastMs = state.sinceMs + timing.busyMs - timing.probeIntervalMs
+      return { state: { ...state, probedMs: lastMs, requestedMs: lastMs } }
+    }
     case 'unneeded':
       return { state: undefined }
     case 'response':

@@ -21,6 +21,8 @@ export interface ProbedEndpoint {
   readonly isHinted?: boolean
   /** Whether the pull would still reach this endpoint, because no earlier one serves it. Never rejects. */
   isNeeded(): Promise<boolean>
+  /** Whether the endpoint is working on a pull's request, as a cache does that waits for its own upstream. Never rejects. */
+  isBusy?(): Promise<boolean>
   /** Limits its own duration, and never rejects. */
   probe(state: Pick<EndpointState, 'failedPull'>, signal: AbortSignal): Promise<ProbeOutcome>
   /** Sends Starling's own request, and reports its responses. Never rejects. */
@@ -165,9 +167,13 @@ export class SilentEndpoints implements Disposable {
   }
 
   async #probe({ endpoint, state, probes, waiting }: Tracked): Promise<void> {
-    const outcome = await endpoint.probe(state, probes.signal)
+    // A cache passes a probe to its upstream, and zot then doubles its back-off for all later pulls.
+    const mayWait = endpoint.isBusy && this.#clock.monotonicMs() < state.sinceMs + this.#timing.busyMs
+    const outcome =
+      mayWait && (await endpoint.isBusy?.()) ? 'busy' : await endpoint.probe(state, probes.signal)
     if (probes.signal.aborted) return
-    if (outcome === 'timeout') for (const notify of waiting.keys()) notify(outcome)
+    if (outcome === 'busy') this.report(endpoint, { type: outcome })
+    else if (outcome === 'timeout') for (const notify of waiting.keys()) notify(outcome)
     else if (outcome === 'unknown') this.report(endpoint, { type: 'cannot-probe' })
     else this.report(endpoint, { type: 'response', step: Infinity }, outcome)
   }

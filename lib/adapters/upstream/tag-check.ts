@@ -3,6 +3,7 @@ import { createLru } from '../../base/core/lru.ts'
 import { limitDoubtMs } from '../../base/core/rate-limit.ts'
 import { briefMs, type TagCheck } from '../../base/core/tag-check.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
+import { upTo } from '../../base/system/within.ts'
 import {
   type EndpointParts,
   EndpointRequests,
@@ -10,6 +11,8 @@ import {
   type OwnAttempt,
   type Purpose,
 } from './endpoint-requests.ts'
+import { isFromRegistry } from './host-response.ts'
+import { probeRoot } from './root-request.ts'
 import type { Finding } from './silent-endpoints.ts'
 import {
   type Attempt,
@@ -29,6 +32,8 @@ export const tagCheckMs = 4_000
 export const headStartMs = 1_000
 /** A pull that has had no response for this long is a hint of an outage. */
 export const stallMs = 3_000
+/** A host whose API root takes longer is probed. */
+const rootMs = 500
 /** Containerd has passed its endpoints by then, so a later request to the second entry belongs to another pull. */
 const maxPullMs = 180_000
 const maxRunning = 1_024
@@ -50,14 +55,19 @@ export interface TagCheckOptions {
 }
 
 type Running = Attempt &
-  OwnAttempt & { readonly host: UpstreamHost; readonly wasResponsive: boolean; isWatched?: boolean }
+  OwnAttempt & {
+    readonly host: UpstreamHost
+    readonly wasResponsive: boolean
+    isWatched?: boolean
+    isBusy?: boolean
+  }
 
 const keyOf = ({ registry, repository, tag }: TagName) => `${registry}/${repository}:${tag}`
 const purposeOf = ({ pull, hint }: TagCheckOptions): Purpose =>
   hint ? 'hint' : pull?.hasSecondEntry ? 'pull' : 'last-pull'
-/** A host that has sent a challenge is only slow, as far as the check of a hint could find out. */
-const isNewStall = ({ wasResponsive, steps, finding }: Running) =>
-  wasResponsive && steps === 0 && finding !== 'responded' && finding !== 'failed'
+/** A host that has sent a challenge, or whose API root responds, is only slow, as far as the check of a hint could find out. */
+const isNewStall = ({ wasResponsive, steps, finding, isBusy }: Running) =>
+  wasResponsive && !isBusy && steps === 0 && finding !== 'responded' && finding !== 'failed'
 
 /** Requests tags without credentials, each with one HEAD. No digest is cached, because a pull may follow a push immediately. */
 export class TagChecks {
@@ -186,10 +196,24 @@ export class TagChecks {
           }
           if (options.hint && attempt.isConnected) found('unknown')
           else if (hasResponse(attempt)) void endpoints.probeOnce(attempt.endpoint).then(found)
-          else endpoints.watch(attempt.endpoint, attempt.steps, found)
+          else
+            endpoints.watch(
+              { isBusy: () => this.#isBusy(attempt), ...attempt.endpoint },
+              attempt.steps,
+              found,
+            )
         }
       await change.promise
     }
+  }
+
+  /** A cache responds at its API root without its upstream. A host that Starling has never reached is not worth that wait. */
+  async #isBusy(attempt: Running): Promise<boolean> {
+    const { endpoint, host, response, isConnected, hasRoute } = attempt
+    if (endpoint.isHinted || response !== undefined || !(isConnected || hasRoute)) return false
+    const root = await upTo(rootMs, probeRoot(this.#parts.session, host))
+    attempt.isBusy = root !== undefined && isFromRegistry(root.status)
+    return attempt.isBusy
   }
 
   #start(name: TagName, host: UpstreamHost, isLast: boolean, options: TagCheckOptions, changed: () => void) {

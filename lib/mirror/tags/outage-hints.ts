@@ -125,12 +125,18 @@ export class OutageHints implements Service {
     if (name !== undefined) await this.#options.upstream.checkTag(name, { hint: true, stopsAtLogin: true })
   }
 
-  /** The name of a held image leads to the same endpoints as a pull. A tag that an import defines needs none. */
+  /**
+   * A held image leads to the same endpoints as a pull, unless an import defines its tag. A cache serves its digest without a request
+   * to its own upstream.
+   */
   #nameIn(registry: string): TagName | undefined {
     const { catalog, builds } = this.#options
-    return Iterator.from(catalog.eachTag(registry))
+    const held = Iterator.from(catalog.eachTag(registry))
       .take(maxNames)
-      .map(({ repository, tag, digest }) => ({ registry, repository, tag: tag || digest }))
-      .find((name) => builds.imports(name).length === 0)
+      .find(
+        ({ repository, tag, digest }) =>
+          builds.imports({ registry, repository, tag: tag || digest }).length === 0,
+      )
+    return held && { registry, repository: held.repository, tag: held.digest }
   }
 }

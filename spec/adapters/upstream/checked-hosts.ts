@@ -15,7 +15,7 @@ import { fakeDigest } from '../../support/fake-cluster.ts'
 export const name = { registry: 'registry.test', repository: 'team/web', tag: 'main' }
 export const digest = fakeDigest('current')
 export const head = { mediaType: mediaTypes.ociManifest, sizeBytes: 321 }
-const timing = { ...silenceTiming, silentAfterMs: 3_200, probeIntervalMs: 1_000 }
+const timing = { ...silenceTiming, silentAfterMs: 3_200, probeIntervalMs: 1_000, busyMs: 3_000 }
 export const forPull = { pull: { hasSecondEntry: true } }
 
 export type Respond = (response: ServerResponse, request: IncomingMessage) => void

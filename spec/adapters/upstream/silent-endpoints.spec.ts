@@ -202,6 +202,19 @@ for (const hasDecided of [false, true])
     assert.equal(await stateAfter(90), hasDecided ? 'silent' : 'responsive')
   })
 
+it('a busy endpoint gets its first probe after 7 s, and becomes silent no later than another', async (t) => {
+  const { watch, stateAfter, facts } = watched(t)
+  const probesAfter = (seconds: number) => stateAfter(seconds).then((state) => [state, facts.probes])
+  watch({ isBusy: async () => true })
+  await new Promise(setImmediate)
+  assert.deepEqual(await Array.fromAsync([6, 1, 16, 1], probesAfter), [
+    ['suspected', 0],
+    ['suspected', 1],
+    ['suspected', 4],
+    ['silent', 4],
+  ])
+})
+
 it('news of a recovery starts a probe, and only its response ends the silence', async (t) => {
   const { watch, stateAfter, endpoints, facts } = watched(t)
   watch()

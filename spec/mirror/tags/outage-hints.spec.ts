@@ -45,7 +45,8 @@ async function setUp(t: TestContext, count: number) {
       membership: { self: () => self, members: () => members },
       builds: { imports: ({ registry }) => (registry === 'local.test' ? [digest] : []) },
       upstream: {
-        async checkTag({ registry }, how) {
+        async checkTag({ registry, tag }, how) {
+          assert.equal(tag, digest, 'a cache serves a digest without its upstream')
           sources[index] = how?.hint
           seen.checks.push({ registry, second: Math.floor(Date.now() / 1000) })
           return { state: 'served', digest }
