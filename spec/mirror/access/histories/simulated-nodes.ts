@@ -186,6 +186,7 @@ export async function startNodes(
       clock,
       settings,
       mirror: { network: () => network },
+      activity: { waiting: () => [] },
       upstream,
       registryClient,
       listPods,
