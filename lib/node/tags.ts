@@ -1,6 +1,7 @@
 import { maxWildcardCopies } from '../adapters/hosts-toml/wildcard-copies.ts'
 import type { TagCheckOptions } from '../adapters/upstream/tag-check.ts'
 import { offerFilter } from '../base/config/tag-policy.ts'
+import { hasOutageException } from '../base/core/access-policy.ts'
 import { isInCluster, type TagName } from '../base/core/cluster.ts'
 import { complete, merge } from '../base/core/compose.ts'
 import { type Digest, isDigest } from '../base/core/digest.ts'
@@ -193,7 +194,11 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       repositoryOf({ registry, repository, reference: tag }) {
         const held = catalog.builds(registry, repository)
         const isPublic = held.some((digest) => facts.publicBy({ registry, repository, tag }, digest))
-        return { isPrivate: held.length > 0 && !isPublic, tags: catalog.tags(registry, repository) }
+        return {
+          isPrivate: held.length > 0 && !isPublic,
+          tags: catalog.tags(registry, repository),
+          isClosedInOutage: !hasOutageException(rules()),
+        }
       },
       listPods: options.listPods,
       health: upstream.health,

@@ -230,6 +230,10 @@ it('a private pull fails if the registry resolves its tag, and blocks its manife
     if (method === 'GET' && url.includes('/manifests/')) response.writeHead(412).end()
   })
   assert.equal(await b.pull(image, credentials), 'failed')
+  // Without public.duringOutage, a declaration would not help.
+  const failure = b.view.status().problemDetails.find(({ images }) => images?.includes(image.name))
+  for (const fix of [failure?.fix, (await b.view.explain(image.name)).fix])
+    assert.match(fix ?? '', /^check the policies(?!.*outage)/i)
 })
 
 describe('a public image', () => {
