@@ -21,6 +21,7 @@ import {
 import { type KubeCluster, refusePod, runPod, startKubernetes } from '../support/kube/cluster.ts'
 import { importImage, pushImage, sleepingImage, toolImage } from '../support/kube/images.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
+import { monitorKind } from '../support/kube/monitor-kind.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { endBy, runOrFail } from '../support/processes.ts'
@@ -28,6 +29,7 @@ import { projectDir } from '../support/project.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { htpasswd, pullSecret as secret } from '../support/upstream-registry.ts'
 import { helmKeysTests } from './kubernetes/helm-keys.ts'
+import { dataOn, heldOn, helmUninstallTests } from './kubernetes/helm-uninstall.ts'
 import { helmUpgradeTests } from './kubernetes/helm-upgrades.ts'
 import { installerUpgradeTests } from './kubernetes/installer-upgrade.ts'
 import { kubeletModeTests } from './kubernetes/kubelet-mode.ts'
@@ -41,23 +43,7 @@ const certsDir = '/etc/containerd/certs.d'
 const localImage = 'images.test/team/app:1'
 const laterImage = 'images.test/team/later:1'
 const registryImage = 'registry.test/team/app:1'
-
-/** A minimal CRD in place of the one from the Prometheus Operator. */
-function monitorKind(kind: string): string {
-  const plural = `${kind.toLowerCase()}s`
-  const schema = { openAPIV3Schema: { type: 'object', 'x-kubernetes-preserve-unknown-fields': true } }
-  return JSON.stringify({
-    apiVersion: 'apiextensions.k8s.io/v1',
-    kind: 'CustomResourceDefinition',
-    metadata: { name: `${plural}.monitoring.coreos.com` },
-    spec: {
-      group: 'monitoring.coreos.com',
-      scope: 'Namespaced',
-      names: { kind, plural },
-      versions: [{ name: 'v1', served: true, storage: true, schema }],
-    },
-  })
-}
+const ownFiles = './starling\n./starling/images\n./starling/images/app.tar\n./starling/own.tar\n'
 
 describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && programs.missing }, () => {
   let cluster: KubeCluster
@@ -227,7 +213,9 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     guarded.forget()
     await runPod(cluster, 'allowed-2', { image, on: second, spec })
     const fetched = guarded.requests().filter(({ method, path }) => method !== 'HEAD' && path !== '/v2/')
-    assert.deepEqual(fetched, [], 'the bytes came from the other node')
+    // The registry serves a private image's manifest to each pull.
+    const blobs = fetched.filter(({ path }) => !path.includes('/manifests/'))
+    assert.deepEqual(blobs, [], 'the bytes came from the other node')
     await refusePod(cluster, 'refused-2', { image, on: second })
   })
 
@@ -316,34 +304,43 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     prePullTests(() => cluster, privatePort)
   })
 
+  helmUninstallTests(() => cluster, registryImage)
+
   it('cleans up on uninstall, and the manual has a cleanup command for a node that was off', async () => {
+    for (const node of [first, second])
+      await node.type('sh', '-c', 'cd /var/lib/starling; mkdir -p images; touch images/app.tar own.tar')
     await second.halt()
-    await cluster.control.helm('uninstall', 'starling', ...inStarling, '--wait=false')
-    await eventually(async () => (await hostsFiles(first)) === untouched, { timeoutMs: 60_000 })
-    await eventually(async () => (await keysOn(first)) === 'identity.key\n', { timeoutMs: 60_000 })
+    const { code, stderr } = await cluster.control.run('helm', ['uninstall', 'starling', ...inStarling])
+    assert.equal(code, 0, stderr)
+    assert.match(stderr, new RegExp(`finished on \\d of \\d nodes. For ${second.name}, see`))
+    assert.equal(await hostsFiles(first), untouched)
+    assert.deepEqual([await keysOn(first), await heldOn(first)], ['identity.key\n', ''])
     await second.boot()
     await second.pull(registryImage)
+    assert.notEqual(await heldOn(second), '')
     const [command = ''] = codeBlocks('docs/kubernetes/uninstall.md', 'sh', 'Clean up a node manually')
     await second.type('sh', '-c', command)
-    assert.equal(await hostsFiles(second), untouched)
-    assert.equal(await keysOn(second), '')
-    assert.doesNotMatch(await second.type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q'), /starling-pod@/)
+    assert.deepEqual(
+      [await hostsFiles(second), await dataOn(second), await heldOn(second)],
+      [untouched, ownFiles, ''],
+    )
     await second.pull(registryImage)
   })
 
-  it("the manual's commands delete the data on every node without SSH", async () => {
-    const hasData = (node: KubeMachine) => node.type('sh', '-c', 'ls /var/lib | grep -x starling || true')
-    assert.equal(await hasData(first), 'starling\n')
-    const image = 'images.test/tools/rm:1'
-    await importImage(cluster.machines, image, await toolImage('rm'))
+  it("the manual's commands delete Starling's data on every node without SSH", async () => {
+    assert.notEqual(await dataOn(first), ownFiles)
+    await second.type('sh', '-c', 'cd /var/lib/starling; rm images/app.tar own.tar')
+    const busybox = await toolImage('sh', 'rm', 'rmdir')
+    await importImage(cluster.machines, 'docker.io/library/busybox:stable', busybox)
     await eventually(async () => (await kubectl('get', 'pods', ...inStarling, '-o', 'name')) === '', {
       timeoutMs: 60_000,
       intervalMs: 1000,
     })
     const [commands = ''] = codeBlocks('docs/install/helm.md', 'sh', "Delete the nodes' data")
     const env = { PATH: process.env.PATH, HOME: cluster.dir, KUBECONFIG: cluster.control.kubeconfig }
-    await runOrFail('sh', ['-euc', commands.replace('busybox', image)], { env, timeoutMs: 180_000 })
-    for (const node of cluster.machines) assert.equal(await hasData(node), '')
+    await runOrFail('sh', ['-euc', commands], { env, timeoutMs: 180_000 })
+    assert.deepEqual([await dataOn(first), await dataOn(second)], [ownFiles, ''])
+    await first.type('rm', '-r', '/var/lib/starling')
     await kubectl('delete', 'pods', '--all', ...inStarling)
   })
 

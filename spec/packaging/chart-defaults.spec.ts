@@ -74,6 +74,33 @@ for (const name of ['helm', 'helm3'] as const) {
       assert.match(stderr, /--reset-then-reuse-values/)
     })
 
+    it('fail only if carried defaults would keep private images from starting in an outage', async () => {
+      const carried = { private: '', public: { duringOutage: false }, cleanupHook: null }
+      assert.match(
+        (await render(carried, '--is-upgrade')).stderr,
+        /could no longer start in a registry outage/,
+      )
+      assert.equal((await render(carried)).code, 0)
+      for (const change of [
+        { cleanupHook: {} },
+        { private: 'credentials' },
+        { config: { private: [] } },
+        { public: { duringOutage: 'namespaces' } },
+        { config: { public: { duringOutage: true } } },
+      ])
+        await fileWith('config.yaml', { ...carried, ...change }, '--is-upgrade')
+    })
+
+    it('add the hook for an uninstallation to the output of helm template only on request', async () => {
+      const hooksWith = async (...args: readonly string[]) => {
+        const words = [...template.slice(0, 2), '--set=image.repository=starling', ...args]
+        const { stdout } = await runOrFail('path' in program ? program.path : name, words)
+        return new Set(stdout.match(/(?<=helm\.sh\/hook: ).*/g))
+      }
+      assert.deepEqual(await hooksWith(), new Set())
+      assert.deepEqual(await hooksWith('--set=cleanupHook.enabled=true'), new Set(['post-delete']))
+    })
+
     it('mirror only the listed registries, or all registries by default', async () => {
       const namesWith = async (values: object) =>
         Object.keys((await fileWith('registries.yaml', values)).mirrors)

@@ -101,7 +101,8 @@ export async function uninstallFromCluster(
   if (own !== undefined) await own.store()
   else if (ofRelease !== undefined) await startTask(tools, ofRelease, agent)
   if (release !== undefined) {
-    if (isHelm) await tools.uninterruptible().helm(['uninstall', release.name])
+    // The stored cleanup replaces the chart's hook, which cannot purge or resume.
+    if (isHelm) await tools.uninterruptible().helm(['uninstall', release.name, '--no-hooks'])
     else await tools.uninterruptible().delete('daemonset', [release.name])
     session.report(isHelm ? 'Removed the Helm release.' : 'Removed the DaemonSet.')
   }

@@ -13,7 +13,8 @@ const anyOf = (...names: readonly string[]) => names.map(RegExp.escape).join('|'
 const lockFiles = String.raw`lock(?:\.\d+\.${uuid}|\.stale\.\d+)?|\.probe-${uuid}`
 const trustFolders = anyOf('trust', 'issued')
 
-const stateFiles = anyOf(
+/** The manual's cleanup commands list these too. */
+export const stateFiles = [
   'attestations',
   'catalog',
   'catalog-epoch',
@@ -35,12 +36,12 @@ const stateFiles = anyOf(
   'traffic',
   'withheld',
   ...obsoleteFiles,
-)
+]
 
 /** Each directory of Starling, by its relative path, and the files or links in it. They include what a crash leaves behind. */
 const layout = (
   [
-    ['', String.raw`${stateFiles}|${lockFiles}|(?:${trustFolders})(?:\.${uuid})?`],
+    ['', String.raw`${anyOf(...stateFiles)}|${lockFiles}|(?:${trustFolders})(?:\.${uuid})?`],
     [String.raw`server|\.server-${uuid}`, anyOf('state.json', 'node-token', 'server-token')],
     [String.raw`(?:${trustFolders})\.d`, ''],
     [String.raw`(?:${trustFolders})\.d/(?:\.[0-9a-f-]+-)?${uuid}`, anyOf(...Object.values(trustFileNames))],

@@ -15,6 +15,8 @@ import { releaseIn } from './helm-keys.ts'
 const waiting = { timeoutMs: 90_000, intervalMs: 1000 }
 /** Version 0.14.0, the last one with the unsafe defaults and the removed settings. Its release must be paused for an upgrade. */
 const oldRelease = 'b616958a'
+/** Version 0.15.0, which only warned of the carried defaults. */
+const nextRelease = 'd15b2222'
 const paused = '--set=paused=true'
 
 /** Tests of upgrades with Helm alone. They need a running release in the namespace `starling`, whose ports keep their pods pending. */
@@ -22,13 +24,17 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
   for (const program of ['helm3', 'helm'] as const)
     describe(`and its upgrades with ${program}`, { skip: skipWithoutCommit(oldRelease) }, () => {
       const oldDir = () => join(getCluster().dir, `${program}-${oldRelease}`)
-      before(() => extractCommit(oldRelease, oldDir(), 'deploy'))
+      const nextDir = () => join(getCluster().dir, `${program}-${nextRelease}`)
+      before(async () => {
+        await extractCommit(oldRelease, oldDir(), 'deploy')
+        await extractCommit(nextRelease, nextDir(), 'deploy')
+      })
 
       function open(test: TestContext, name: string) {
         const namespace = `${program}-${name}`
         const release = releaseIn(getCluster(), program, namespace)
         // Its pods would take the host ports during the main release's next rollout.
-        test.after(() => release.helm('uninstall', 'starling'))
+        test.after(() => release.helm('uninstall', 'starling', '--no-hooks'))
         const file = async (key: string) =>
           parse(atob(JSON.parse(await release.kubectl('get', 'secret', 'starling', '-o=json')).data[key]))
         return {
@@ -55,7 +61,8 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
           assert.deepEqual(await rules(), safe)
           await helm('rollback', 'starling', '1')
         }
-        assert.match(await upgrade('--reuse-values'), /off: hostCAs, keepUsed, public\.duringOutage/)
+        const chosen = await upgrade('--reuse-values', '--set=private=credentials')
+        assert.match(chosen, /off: hostCAs, keepUsed, public\.duringOutage/)
         assert.deepEqual(await rules(), ['credentials', 'current', false, false])
         await upgrade('--reset-then-reuse-values')
         assert.deepEqual(await rules(), safe)
@@ -65,6 +72,24 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         assert.deepEqual(await rules(), [[], true, false, false])
         await upgrade('--reset-then-reuse-values')
         assert.deepEqual(await rules(), [[], true, 'namespaces', false])
+      })
+
+      it('refuses to end the cover of private images silently, also after 0.15.0', async (test) => {
+        const { helm, installOld, upgrade, rules } = open(test, 'cover')
+        const refusal = /could no longer start in a registry outage; use (\S+) instead.* pass --set (\S+)/
+        await installOld(paused)
+        await assert.rejects(upgrade('--reuse-values'), refusal)
+        await helm('upgrade', 'starling', join(nextDir(), 'deploy/helm/starling'), '--reuse-values')
+        // A preset adds this key, which the old defaults lack.
+        const refused = upgrade('--reuse-values', '--set-json=registryEndpoints={}')
+        const [, fix = '', choice] = refusal.exec(await refused.catch(String)) ?? assert.fail('upgraded')
+        await upgrade(fix)
+        assert.deepEqual(await rules(), ['credentials', 'current', 'namespaces', true])
+
+        await helm('rollback', 'starling', '2')
+        await upgrade(fix, `--set=${choice}`)
+        await upgrade('--reuse-values')
+        assert.deepEqual(await rules(), ['credentials', 'current', false, true])
       })
 
       it('refuses removed settings, and deletes them with the options that it prints', async (test) => {

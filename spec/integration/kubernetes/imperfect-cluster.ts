@@ -24,7 +24,8 @@ export function imperfectClusterTests(getCluster: () => KubeCluster): void {
 
   async function installAfresh(program: 'helm' | 'helm3', ...args: readonly string[]): Promise<void> {
     const cluster = getCluster()
-    await cluster.control.helm('uninstall', 'starling', ...inStarling)
+    // The hook's Job does not tolerate these nodes' NoExecute taint.
+    await cluster.control.helm('uninstall', 'starling', ...inStarling, '--no-hooks')
     await kubectl('delete', 'secret', 'starling-authority')
     const values = ['--values', join(chart, 'presets', 'k3s.yaml')]
     const words = ['install', 'starling', chart, ...inStarling, ...values, ...clusterValues(cluster)]

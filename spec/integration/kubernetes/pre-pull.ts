@@ -20,7 +20,11 @@ export function prePullTests(getCluster: () => KubeCluster, port: number): void 
   const image = `${host}/team/bare:1`
   const kubectl = (...args: readonly string[]) => getCluster().control.kubectl('--namespace=team', ...args)
   let registry: UpstreamRegistry
-  const downloads = () => registry.requests().filter(({ method, status }) => method === 'GET' && status < 300)
+  /** Only blobs count, because the registry serves a private image's manifest to each pull. */
+  const downloads = () =>
+    registry
+      .requests()
+      .filter(({ method, status, path }) => method === 'GET' && status < 300 && !path.includes('/manifests/'))
 
   async function nodesOf(name: string): Promise<string[]> {
     const selector = `--selector=app.kubernetes.io/instance=${name}-images`

@@ -23,13 +23,12 @@ export async function sleepingImage(
   return buildImage({ seed, layers, entrypoint: ['/sleep', 'infinity'] })
 }
 
-/** An image that has one of the host's programs in its `PATH`. */
-export async function toolImage(name: string): Promise<PlatformImage> {
-  return buildImage({
-    seed: name,
-    layers: [{ sizeBytes: 0, files: await programFiles(name) }],
-    env: ['PATH=/'],
-  })
+/** An image that has some of the host's programs in its `PATH`. */
+export async function toolImage(...names: readonly string[]): Promise<PlatformImage> {
+  const layers = await Promise.all(
+    names.map(async (name) => ({ sizeBytes: 0, files: await programFiles(name) })),
+  )
+  return buildImage({ seed: names.join(), layers, env: ['PATH=/'] })
 }
 
 /** The Node.js that runs this, and what the command `starling` needs. */

@@ -28,6 +28,15 @@
 {{- if and (not (.Values.keepUsed | default dict).period) (or (eq (toJson .Values.private) "[]") (eq (toJson .Values.resolveTags) "true")) .Release.IsUpgrade }}
 {{- $problems = append $problems "--reuse-values has carried over the unsafe defaults of a chart before 0.9.0; use --reset-then-reuse-values instead" }}
 {{- end }}
+{{- /*
+The charts from 0.9.0 to 0.14.0 had no cleanupHook, and the defaults private: "" and duringOutage: false. No image was private then, so all
+could start in an outage. `--reuse-values` carries those defaults through every later upgrade.
+*/}}
+{{- $isUnchosen := and (include "starling.isUnset" .Values.private) (not (hasKey (.Values.config | default dict) "private")) }}
+{{- $isCarried := and .Release.IsUpgrade (not (.Values.cleanupHook | default dict).timeoutSeconds) }}
+{{- if and $isUnchosen $isCarried (not (include "starling.config" . | fromYaml).public.duringOutage) }}
+{{- $problems = append $problems "--reuse-values has carried over public.duringOutage=false from a chart before 0.15.0, so private images could no longer start in a registry outage; use --reset-then-reuse-values instead. To keep that setting off, also pass --set public.duringOutage=false" }}
+{{- end }}
 {{- with $problems }}{{ fail (join "\n" .) }}{{ end }}
 {{- end }}
 

@@ -65,7 +65,8 @@ async function removeData({ dataDir, socket }: NodeCleanup, mounts: CleanupMount
   return remaining.map((path) => join(dataDir, relative(mounts.data, path)))
 }
 
-async function restoreHosts(certsDir: string): Promise<string[]> {
+/** @returns the paths that stay, because they are the operator's */
+export async function restoreHosts(certsDir: string): Promise<string[]> {
   const { refused } = await cleanupHosts({ certsDir })
   await removeBootEntry(certsDir, false)
   return [...refused.map(({ folder }) => join(certsDir, folder)), ...(await asideDirs(certsDir))]
