@@ -23,11 +23,8 @@ interface LoadOptions {
  * Reads config.toml and the imports that it names, in containerd's order.
  * @throws Error with a one-line message that names the file; `cause` is set for I/O errors only
  */
-export async function readContainerdFiles(
-  file: string,
-  locate = (path: string) => path,
-): Promise<ConfigText[]> {
-  return withImports(await readConfigFile(file, locate(file)), { locate })
+export async function readContainerdFiles(file: string): Promise<ConfigText[]> {
+  return withImports(await readConfigFile(file), {})
 }
 
 /**

@@ -3,7 +3,7 @@ import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { it } from 'node:test'
 import { rootCertificates } from 'node:tls'
-import { readContainerdFiles } from '../../../lib/adapters/containerd-config/containerd-config.ts'
+import { readExistingFiles } from '../../../lib/adapters/containerd-config/containerd-config.ts'
 import { pullsInParallel } from '../../../lib/adapters/containerd-config/soci.ts'
 import { readHostCa } from '../../../lib/base/system/host-ca-files.ts'
 import { saveHostProxy } from '../../../lib/base/system/host-proxy-file.ts'
@@ -59,7 +59,9 @@ it("reads containerd's imports below the host's root, which no link leaves", asy
     'etc/containerd/conf.d': '-> ../../../../../data',
     'data/b.toml': 'version = 2',
   })
-  const files = await readContainerdFiles('/etc/containerd/config.toml', (path) => onHost(host.path, path))
+  const files = await readExistingFiles('/etc/containerd/config.toml', {
+    locate: (path) => onHost(host.path, path),
+  })
   assert.deepEqual(files.map(({ path, content }) => [path, content.version]).at(1), [
     '/etc/containerd/conf.d/b.toml',
     2,

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { lstat, readdir, readFile, readlink, rmdir, writeFile } from 'node:fs/promises'
 import { basename, join, relative } from 'node:path'
-import { readContainerdFiles } from '../../../adapters/containerd-config/containerd-config.ts'
+import { readExistingFiles } from '../../../adapters/containerd-config/containerd-config.ts'
 import { criSettings } from '../../../adapters/containerd-config/cri-settings.ts'
 import { askContainerd } from '../../../adapters/containerd-config/running-containerd.ts'
 import { removeBootEntry } from '../../../adapters/hosts-toml/boot-files.ts'
@@ -77,8 +77,9 @@ async function filesNaming(dir: string, root: string, socket: string): Promise<s
   const locate = (path: string) => onHost(root, path)
   using client = new ContainerdClient(locate(socket))
   const main = configFileOf(root, socket, (await client.contentPath()) ?? '')
-  const files = existsSync(locate(main)) ? await readContainerdFiles(main, locate) : []
-  const { configPath = '' } = criSettings(files, (await askContainerd(locate(socket))).version)
+  const { version, dropInDir } = await askContainerd(locate(socket))
+  const files = await readExistingFiles(main, { dropInDir, locate })
+  const { configPath = '' } = criSettings(files, version)
   const inDir = new RegExp(`(?<![\\w.-])${RegExp.escape(join(dir, '/'))}`)
   const namesDir = (text: string) => inDir.test(text.replaceAll(/^\s*#.*/gm, ''))
   const found = files.filter(({ text }) => namesDir(text)).map(({ path }) => path)
