@@ -231,7 +231,7 @@ export const knownSweepMisses: readonly KnownSweepMiss[] = [
     figure: 'seconds',
     misses: 2,
     runs: 40,
-    p99Excess: 0.31,
+    p99Excess: 0.29,
   },
   {
     part: 'sim/link-bound',
@@ -250,15 +250,6 @@ export const knownSweepMisses: readonly KnownSweepMiss[] = [
     misses: 1,
     runs: 40,
     p99Excess: 0.06,
-  },
-  {
-    part: 'sim/link-bound',
-    title: 'Three-minute rollout: time (s)',
-    test: '4 nodes keep those limits in a rollout of three minutes',
-    figure: 'seconds',
-    misses: 1,
-    runs: 8,
-    p99Excess: 1.7,
   },
   {
     part: 'sim/long-waits',
