@@ -42,9 +42,8 @@ function storeOf(body: Uint8Array) {
     },
     close: async () => {},
   }
-  const source = { kind: 'oci-layout', path: '/nowhere' } as const
   const status = { state: 'connected' as const, problem: undefined as string | undefined }
-  const downloads = new Downloads({ reader: () => reader, source: () => source, status: () => status })
+  const downloads = new Downloads({ reader: () => reader, status: () => status })
   return { download, downloads, status }
 }
 

@@ -175,7 +175,6 @@ describe('flights of a node', () => {
           }),
           close: async () => {},
         }),
-        source: () => ({ kind: 'oci-layout', path: '/nowhere' }),
         status: () => ({ state: 'connected', problem: undefined }),
         pollStalled: () => isStalled,
       },

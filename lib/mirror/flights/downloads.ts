@@ -1,11 +1,5 @@
 import { createHash } from 'node:crypto'
-import type {
-  BlobReader,
-  BlobSource,
-  GrowingBlob,
-  ListedDownload,
-  StoreStatus,
-} from '../../base/core/content-store.ts'
+import type { BlobReader, GrowingBlob, ListedDownload, StoreStatus } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { SpoolState } from '../../base/core/spool.ts'
 import { type FlightKey, keyText } from './planner/flight-key.ts'
@@ -13,7 +7,6 @@ import type { Progress } from './planner/messages.ts'
 
 export interface DownloadStore {
   reader(): BlobReader
-  source(): BlobSource
   status(): Pick<StoreStatus, 'state' | 'problem'>
   pollStalled?(): boolean
 }
@@ -31,7 +24,7 @@ export class Downloads {
   readonly #open = new Map<string, GrowingBlob>()
   readonly #listeners = new WeakMap<GrowingBlob, (() => void) | undefined>()
   readonly #verifications = new Map<string, Promise<Progress | undefined>>()
-  #reader: { readonly of: string; readonly reader: BlobReader } | undefined
+  #reader: BlobReader | undefined
   #isClosed = false
 
   /** @param spoolOf a spool's data counts as progress, because peers can read it */
@@ -144,18 +137,13 @@ export class Downloads {
     this.#isClosed = true
     for (const blob of this.#open.values()) await blob.close().catch(() => {})
     this.#open.clear()
-    await this.#reader?.reader.close()
+    await this.#reader?.close()
     this.#reader = undefined
   }
 
-  /** Returns a reader for the current content directory, which can change while the node runs. */
   #current(): BlobReader {
-    const of = JSON.stringify(this.#store.source())
-    if (this.#reader?.of !== of) {
-      void this.#reader?.reader.close().catch(() => {})
-      this.#reader = { of, reader: this.#store.reader() }
-    }
-    return this.#reader.reader
+    this.#reader ??= this.#store.reader()
+    return this.#reader
   }
 }
 

@@ -1,6 +1,6 @@
 import type { BlobAccess } from '../../../lib/adapters/upstream/availability.ts'
 import type { CatalogService, MembershipService } from '../../../lib/base/core/cluster.ts'
-import type { BlobReader, BlobSource, StoreBlob } from '../../../lib/base/core/content-store.ts'
+import type { BlobReader, StoreBlob } from '../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../lib/base/core/digest.ts'
 import type { RegistryControl } from '../../../lib/base/core/lookup.ts'
 import type { DatagramTransport } from '../../../lib/base/core/messaging.ts'
@@ -182,7 +182,6 @@ export class SimNode implements Machine {
       maxConcurrentUploads: () => defaultRegistryLimits.transfer.upload.atOnce,
       store: {
         reader: () => reader as Partial<BlobReader> as BlobReader,
-        source: () => ({}) as BlobSource,
         status: () => ({ state: 'connected', problem: undefined }),
         pollStalled: () => this.fault === 'paused' && time.nowMs - this.faultAtMs >= stalledAfterMs,
       },
