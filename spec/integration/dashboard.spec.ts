@@ -125,7 +125,13 @@ describe('the alerts and the Grafana dashboard with Prometheus', { skip: skipWit
     await cluster.node(1).kill()
     await becomes('ALERTS{alertname="StarlingNodeGone"}', 1)
     await schedule(1, 'new')
-    await eventually(async () => (await health()).health === 'healthy', waits)
+    // The removed nodes were the only holders of the image.
+    const expected = {
+      health: 'warning',
+      lostImages: 1,
+      counts: { healthy: 1, warning: 0, error: 0, unknown: 0 },
+    }
+    await eventually(async () => assert.partialDeepStrictEqual(await health(), expected) ?? true, waits)
     await becomes('ALERTS')
     await becomes(allNodes, 1)
     await becomes(queryOf('Problems'), 0)

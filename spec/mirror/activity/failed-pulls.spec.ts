@@ -6,6 +6,7 @@ import { OfferFilter } from '../../../lib/base/core/reference.ts'
 import type { FailedPulls } from '../../../lib/mirror/activity/failed-pulls.ts'
 import { obstacleOf } from '../../../lib/mirror/admission/reasons.ts'
 import type { TagPull } from '../../../lib/mirror/tags/pull-records.ts'
+import { eventually } from '../../support/eventually.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { declined, down, failuresWith, name, refused, registry } from './failures-with.ts'
 
@@ -61,6 +62,19 @@ it('no longer advises waiting for a registry that has recovered', async () => {
     failures.problems().map((one) => [one.registry, one.fix]),
     [[undefined, 'Pull it again']],
   )
+})
+
+it('a download that has failed in an outage never blames the image, and its running retry is no failure', async () => {
+  const health: Partial<UpstreamView> = { state: 'up' }
+  const failures = failuresWith(down, false, health, {
+    pulls: { unserved: () => ({ name: { ...name, tag: '1' } }) as unknown as TagPull },
+    checkPart: () => Promise.resolve().then(() => void Object.assign(health, { state: 'down' })),
+  })
+  failures.unserved({ ...name, digest: fakeDigest('a'), isManifest: false })
+  await eventually(() => failures.problems()[0]?.registry === registry)
+  Object.assign(health, { state: 'up', since: new Date(1_000_001).toISOString() })
+  assert.equal(failures.problems()[0]?.fix, 'Pull it again')
+  assert.deepEqual([failures.problems(() => true), failures.namesIn(registry, () => true)], [[], []])
 })
 
 describe('under a rate limit', () => {
