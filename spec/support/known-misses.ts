@@ -220,9 +220,9 @@ export const knownSweepMisses: readonly KnownSweepMiss[] = [
     title: 'Four busy nodes: lateness (s)',
     test: '4 busy nodes pull 100 MB at most 10 s late, and blame no idle peer',
     figure: 'seconds',
-    misses: 2,
+    misses: 1,
     runs: 40,
-    p99Excess: 9.7,
+    p99Excess: 2.04,
   },
   {
     part: 'sim/link-bound',
