@@ -38,6 +38,7 @@ const closedReasons: readonly unknown[] = [
   'private',
   'blocked',
   'namespaces',
+  'manifest-unserved',
   'unverified',
   'import-not-shared',
   'hosts-unknown',
