@@ -37,6 +37,12 @@ export interface RepositoryRules {
   readonly latencyMs?: number
   /** The first step that responds 503. */
   readonly failsAt?: 'challenge' | 'token' | 'content'
+  /** Containerd's next admitted HEAD requests each take one of these, and fail in that way. */
+  readonly faults?: (number | 'closed')[]
+  /** The number of Starling's own next requests that get a 503. */
+  ownFailures?: number
+  /** As at zot, the delay before a wrong password is refused. */
+  readonly wrongPasswordMs?: number
 }
 
 type User = keyof typeof secrets | 'anonymous'
@@ -70,6 +76,8 @@ export async function startLoginRegistry(
   const content = new Map<string, TestBlob>()
   /** The requests of Starling itself, for each repository. */
   const ownRequests = new Map<string, number>()
+  /** The repository of each request of another client. */
+  const requests: string[] = []
   /** The repository of each manifest that a client has downloaded. Like Harbor, it ignores HEAD. */
   const downloads: string[] = []
   const sent = { bytes: 0 }
@@ -82,6 +90,7 @@ export async function startLoginRegistry(
         .end('<html>\n')
     const [, repository = '', kind, reference = ''] =
       /^\/v2\/(.+)\/(manifests|blobs|token)\/([^?]*)/.exec(url) ?? []
+    const own: Partial<RepositoryRules> = rules.get(repository) ?? {}
     const {
       scheme = 'Bearer',
       admits,
@@ -94,12 +103,16 @@ export async function startLoginRegistry(
       limitsTokens,
       limitStatus = 429,
       failsAt,
+      faults,
+      ownFailures = 0,
+      wrongPasswordMs = 0,
       latencyMs = 0,
-    } = rules.get(repository) ?? {}
+    } = own
     const user = await loginOf(request)
-    if (headers['user-agent']?.startsWith('starling'))
-      ownRequests.set(repository, (ownRequests.get(repository) ?? 0) + 1)
-    await elapse(latencyMs, "the registry's latency")
+    const isStarling = headers['user-agent']?.startsWith('starling')
+    if (isStarling) ownRequests.set(repository, (ownRequests.get(repository) ?? 0) + 1)
+    else requests.push(repository)
+    await elapse(latencyMs + (user === 'expired' ? wrongPasswordMs : 0), "the registry's latency")
     response.setHeader('docker-distribution-api-version', 'registry/2.0')
     const fail = (status: number) => {
       const realm = `https://${headers.host}/v2/${repository}/token/`
@@ -107,6 +120,10 @@ export async function startLoginRegistry(
       response.writeHead(status, { 'content-length': 0 }).end()
     }
     if (failsAt === 'challenge' || (failsAt === 'token' && kind === 'token')) return fail(503)
+    if (isStarling && ownFailures > 0) {
+      own.ownFailures = ownFailures - 1
+      return fail(503)
+    }
     if (kind === 'token' && (limitsTokens === 'all' || limitsTokens === user)) return fail(429)
     if (user === 'expired') return fail(401)
     if (kind === 'token') return void response.end(JSON.stringify({ token: user, access_token: user }))
@@ -116,6 +133,8 @@ export async function startLoginRegistry(
     if (limits === 'all' || [limits].flat().includes(user)) return fail(limitStatus)
     if (admits !== 'anyone' && admits !== user)
       return refusesInText ? refuseInText(response, refusal) : fail(refusal)
+    const fault = isStarling || method !== 'HEAD' ? undefined : faults?.shift()
+    if (fault !== undefined) return fault === 'closed' ? void response.destroy() : fail(fault)
     if (blocks?.includes(reference)) return fail(412)
     if (quota && (user !== 'valid' || hasQuotaForAll) && method === 'GET' && kind === 'manifests')
       return fail(quota)
@@ -136,6 +155,7 @@ export async function startLoginRegistry(
     host: `${address}:${(server.address() as AddressInfo).port}`,
     rules,
     ownRequests,
+    requests,
     downloads,
     sent,
     /** Points a tag to an image. */
