@@ -267,7 +267,7 @@ export const knownSweepMisses: readonly KnownSweepMiss[] = [
     figure: 'registryCopies',
     misses: 1,
     runs: 80,
-    p99Excess: 0.059,
+    p99Excess: 0.032,
   },
 ]
 
