@@ -79,13 +79,13 @@ async function share(kind: keyof typeof layers, repository: string): Promise<str
 const discarded = Buffer.alloc(bytesPerSecond)
 
 /** Requests a path, and reads its share of bytes whenever `readOn` is called. */
-function startClient(options: ConnectionOptions, path: string, shareBytes = bytesPerSecond) {
-  let allowedBytes = shareBytes
+function startSlowClient(options: ConnectionOptions, path: string) {
+  let allowedBytes = bytesPerSecond
   const client = {
     status: '',
     bytes: 0,
     readOn() {
-      allowedBytes = client.bytes + shareBytes
+      allowedBytes = client.bytes + bytesPerSecond
       socket.resume()
     },
     close: () => socket.destroy(),
@@ -127,26 +127,17 @@ for (const [index, [kind, boot, mirror]] of crowds.entries()) {
     }
     resetPeak(pid)
     const idleMiB = residentBytes(pid, 'VmRSS') / mebibyte
-    const clients: ReturnType<typeof startClient>[] = []
-    let ordinaryMs = Number.POSITIVE_INFINITY
+    const clients: ReturnType<typeof startSlowClient>[] = []
     const pace = setInterval(() => {
       for (const client of clients) client.readOn()
     }, 1000)
     try {
       for (let count = 0; count < boot + mirror; count++) {
         const isBoot = count < boot
-        clients.push(startClient(isBoot ? asNewNode : asMember, (isBoot ? bootPath : '/v2') + path))
+        clients.push(startSlowClient(isBoot ? asNewNode : asMember, (isBoot ? bootPath : '/v2') + path))
         await elapse(5, 'the pace of new connections')
       }
       await elapse(durationMs, 'the length of the load')
-      const startedMs = performance.now()
-      const ordinary = startClient(asMember, `/v2${path}`, Number.POSITIVE_INFINITY)
-      test.after(ordinary.close)
-      const isComplete = () => ordinary.bytes > layers[kind].sizeBytes
-      await eventually(() => isComplete() || performance.now() - startedMs > durationMs, {
-        timeoutMs: 2 * durationMs,
-      })
-      if (isComplete()) ordinaryMs = performance.now() - startedMs
     } finally {
       clearInterval(pace)
       for (const client of clients) client.close()
@@ -156,11 +147,9 @@ for (const [index, [kind, boot, mirror]] of crowds.entries()) {
     const receivedMiB = clients.reduce((sum, { bytes }) => sum + bytes, 0) / mebibyte
     test.diagnostic(
       `RSS ${idleMiB.toFixed(0)} to ${peakMiB.toFixed(0)} MiB, received ${receivedMiB.toFixed(0)} MiB, ` +
-        `ordinary pull ${ordinaryMs.toFixed(0)} ms, ` +
         `statuses ${statuses.map(([status, all]) => `${status}: ${all?.length}`).join(', ')}`,
     )
     assert.ok(clients.some(({ status }) => status === '200'))
-    measure(`an ordinary pull while ${name} (ms)`, ordinaryMs, { atMost: 10_000 })
     measure(`peak RSS while ${name} (MiB)`, peakMiB, { atMost: limitMiB })
   })
 }

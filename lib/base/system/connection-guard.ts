@@ -7,9 +7,6 @@ import type { Clock } from '../core/ports.ts'
 import { closeGracefully } from './close-gracefully.ts'
 import { RateBlockList } from './rate-block-list.ts'
 
-/** A response emits this event with `true` when its client has stopped reading, and with `false` when it reads again. */
-export const stallEvent = Symbol('stall')
-
 export interface ConnectionGuardOptions {
   readonly bounds: ConnectionBounds
   readonly clock: Clock
@@ -46,8 +43,7 @@ export class ConnectionGuard {
       const plain = this.#open.get(keyOf(socket))
       if (!socket.authorized || plain === undefined) return
       this.#limits.proved(plain)
-      const { remoteAddress = '' } = socket
-      if (!admit(socket, this.#members)) this.#onRefused('connections', remoteAddress)
+      admit(socket, this.#members)
     })
     countRequests(server, this.#members)
   }
@@ -81,29 +77,23 @@ export function limitConnections(
   onRefused?: (socket: Socket) => void,
 ): void {
   server.on('connection', (socket: Socket) => {
-    if (!slots.isFull) return void admit(socket, slots)
+    if (!slots.isFull) return admit(socket, slots)
     onRefused?.(socket)
     socket.destroy()
   })
   countRequests(server, slots)
 }
 
-/** Returns false if the connection was refused and closed. */
-function admit(socket: Socket, slots: ConnectionSlots<Socket>): boolean {
+function admit(socket: Socket, slots: ConnectionSlots<Socket>): void {
   socket.once('close', () => slots.left(socket))
-  const closed = slots.entered(socket)
-  if (closed === undefined) return true
-  // A stalled connection must free its memory now. The kernel still delivers its buffer and FIN, so the client resumes with a range.
-  if (closed === socket || closed.writableLength > 0) closed.destroy()
-  // An idle client may have its next request in transit. After FIN it repeats that request on a new connection.
-  else closeGracefully(closed)
-  return closed !== socket
+  // The client may still be receiving its last response from the kernel's buffer, or have its next request in transit. After FIN it
+  // repeats that request on a new connection.
+  for (const idle of slots.entered(socket)) closeGracefully(idle)
 }
 
 function countRequests(server: Server, slots: ConnectionSlots<Socket>): void {
   server.prependListener('request', ({ socket }: IncomingMessage, response: ServerResponse) => {
     slots.count(socket, 1)
-    response.on(stallEvent, (isStalled: boolean) => slots.setStalled(socket, isStalled))
     response.once('close', () => slots.count(socket, -1))
   })
 }

@@ -5,7 +5,7 @@ import { ConnectionSlots, freshMs } from '../../../lib/base/core/connection-slot
 function makeSlots(...open: string[]) {
   let nowMs = 0
   const slots = new ConnectionSlots<string>(open.length, { monotonicMs: () => nowMs, wallMs: () => nowMs })
-  for (const name of open) assert.equal(slots.entered(name), undefined)
+  for (const name of open) assert.deepEqual(slots.entered(name), [])
   const request = (name: string) => {
     slots.count(name, 1)
     return () => slots.count(name, -1)
@@ -17,7 +17,7 @@ it('the connection that has been idle for the longest time gives way', () => {
   const { slots, request } = makeSlots('a', 'b', 'c')
   for (const name of ['a', 'b', 'c', 'a']) request(name)()
   assert.equal(slots.isFull, false)
-  assert.deepEqual([slots.entered('d'), slots.entered('e')], ['b', 'c'])
+  assert.deepEqual([slots.entered('d'), slots.entered('e')], [['b'], ['c']])
   assert.equal(slots.inUse, 2)
 })
 
@@ -29,7 +29,7 @@ it('a connection stays while any of its requests runs, however old it is', () =>
   endFirst()
   assert.equal(slots.isFull, true)
   endSecond()
-  assert.equal(slots.entered('b'), 'a')
+  assert.deepEqual(slots.entered('b'), ['a'])
 })
 
 it('a connection without a first request stays only while it is fresh', () => {
@@ -37,53 +37,14 @@ it('a connection without a first request stays only while it is fresh', () => {
   pass(freshMs - 1)
   assert.equal(slots.isFull, true)
   pass(1)
-  assert.equal(slots.entered('b'), 'a')
+  assert.deepEqual(slots.entered('b'), ['a'])
 })
 
-it('a handshake that ends at a full listener is refused, and takes no slot', () => {
+it('handshakes that end together may exceed the limit, until connections become idle', () => {
   const { slots, request } = makeSlots('a')
-  assert.equal(slots.entered('b'), 'b')
-  for (const name of ['b', 'a']) request(name)()
-  assert.equal(slots.entered('c'), 'a')
-})
-
-it('the client that has been stalled for the longest time gives way, but only if no connection is idle', () => {
-  const { slots, request } = makeSlots('a', 'b', 'c')
-  for (const name of ['b', 'a']) {
-    request(name)
-    slots.setStalled(name, true)
-  }
-  request('c')()
-  assert.deepEqual(
-    ['d', 'e', 'f', 'g'].map((name) => slots.entered(name)),
-    ['c', 'b', 'a', 'g'],
-  )
-})
-
-it('below the limit, a stalled client gives way only if stalled clients have a quarter of the connections', () => {
-  const slots = new ConnectionSlots<string>(8, { monotonicMs: () => 0, wallMs: () => 0 })
-  const stall = (name: string) => {
-    const closed = slots.entered(name)
-    slots.count(name, 1)
-    slots.setStalled(name, true)
-    return closed
-  }
-  assert.deepEqual(['a', 'b', 'c', 'd'].map(stall), [undefined, undefined, 'a', 'b'])
-})
-
-it('a stall ends when its client reads again, and with its request or connection', () => {
-  const { slots, request } = makeSlots('a')
-  const end = request('a')
-  slots.setStalled('a', true)
-  assert.equal(slots.isFull, false)
-  slots.setStalled('a', false)
-  assert.equal(slots.isFull, true)
-  slots.setStalled('a', true)
-  end()
-  slots.setStalled('a', true)
-  request('a')
-  slots.setStalled('closed', true)
-  assert.equal(slots.isFull, true)
+  assert.deepEqual(slots.entered('b'), [])
+  for (const name of ['a', 'b']) request(name)()
+  assert.deepEqual(slots.entered('c'), ['a', 'b'])
 })
 
 it('a closed connection frees its slot, even if its request ends later', () => {
@@ -91,5 +52,5 @@ it('a closed connection frees its slot, even if its request ends later', () => {
   const end = request('a')
   slots.left('a')
   end()
-  assert.deepEqual([slots.isFull, slots.inUse, slots.entered('b')], [false, 0, undefined])
+  assert.deepEqual([slots.isFull, slots.inUse, slots.entered('b')], [false, 0, []])
 })

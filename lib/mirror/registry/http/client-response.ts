@@ -2,11 +2,10 @@ import type { OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { isLoopback } from '../../../base/core/peer.ts'
 import { closeGracefully } from '../../../base/system/close-gracefully.ts'
-import { stallEvent } from '../../../base/system/connection-guard.ts'
 import type { FlowSlot } from '../transfer/plan/transfer-limiter.ts'
 
-/** A client that reads nothing for this long is stalled. It loses its upload slot, and its connection may give way to a new one. */
-const stallAfterMs = 500
+/** A client that reads nothing for this long loses its upload slot. */
+const parkAfterMs = 500
 /** TLS encrypts each write into a buffer of its size, and keeps the largest one until the connection closes. */
 const stepSizeBytes = 128 * 2 ** 10
 
@@ -26,9 +25,9 @@ export class ClientResponse {
   #left = 0
   #status = 0
   #cut = false
-  /** Runs while data waits for the client: first until the client is stalled, and then until its timeout. */
-  #blockedTimer: NodeJS.Timeout | undefined
-  #isStalled = false
+  /** Releases the upload slot if a write stays blocked. */
+  #parking: NodeJS.Timeout | undefined
+  #endTimer: NodeJS.Timeout | undefined
   /** The upload slot of a response to a peer. */
   slot: FlowSlot | undefined
   /** Returns the delay in milliseconds that the rate limit imposes on a write. */
@@ -49,7 +48,8 @@ export class ClientResponse {
     })
     response.on('error', () => {})
     response.once('close', () => {
-      clearTimeout(this.#blockedTimer)
+      clearTimeout(this.#endTimer)
+      clearTimeout(this.#parking)
       this.slot?.free()
       if (!response.writableFinished) this.#abort.abort('gone')
     })
@@ -165,6 +165,7 @@ export class ClientResponse {
 
   async #hand(bytes: Uint8Array): Promise<void> {
     if (bytes.length === 0 || this.signal.aborted || this.#response.destroyed) return
+    const timer = setTimeout(() => this.#response.destroy(), this.#clientTimeoutMs)
     this.#blocked()
     await this.#until((done) => {
       this.#sent += bytes.length
@@ -173,35 +174,33 @@ export class ClientResponse {
         done()
       })
     })
+    clearTimeout(timer)
     this.#unblocked()
   }
 
   /** Ends the response, with a timeout for any data that is still buffered. */
   #end(): void {
     this.#response.end()
-    if (this.#sent > 0 && this.#response.writableLength > 0) this.#blocked()
+    if (this.#sent === 0 || this.#response.writableLength === 0) return
+    this.#blocked()
+    this.#endTimer = setTimeout(() => this.#response.destroy(), this.#clientTimeoutMs)
   }
 
+  /** Starts the timer that frees the upload slot of a peer that is not reading. */
   #blocked(): void {
-    clearTimeout(this.#blockedTimer)
-    this.#blockedTimer = setTimeout(() => {
-      this.#blockedTimer = setTimeout(() => this.#response.destroy(), this.#clientTimeoutMs)
-      this.#setStalled(true)
-    }, stallAfterMs)
+    const { slot } = this
+    if (slot === undefined) return
+    this.#parking = setTimeout(() => {
+      slot.free()
+      this.#onParked('parked')
+    }, parkAfterMs)
   }
 
   #unblocked(): void {
-    clearTimeout(this.#blockedTimer)
-    if (this.#isStalled && !this.#response.destroyed) this.#setStalled(false)
-  }
-
-  #setStalled(isStalled: boolean): void {
-    this.#isStalled = isStalled
-    this.#response.emit(stallEvent, isStalled)
-    if (this.slot === undefined) return
-    if (isStalled) this.slot.free()
-    else this.slot.resume()
-    this.#onParked(isStalled ? 'parked' : 'resumed')
+    clearTimeout(this.#parking)
+    if (this.slot === undefined || this.slot.isHeld || this.#response.destroyed) return
+    this.slot.resume()
+    this.#onParked('resumed')
   }
 
   /** Resolves when `begin` calls back or the request is aborted. */

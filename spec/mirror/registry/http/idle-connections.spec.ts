@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict'
-import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { connect as connectTcp, type Socket } from 'node:net'
-import { buffer, text } from 'node:stream/consumers'
 import { it } from 'node:test'
 import { type ConnectionOptions, connect } from 'node:tls'
 import { bootPath } from '../../../../lib/base/core/boot-entry.ts'
@@ -15,8 +13,6 @@ import { blobPath, clientTls, startPlane, type TestPlane } from '../harness.ts'
 
 const member = (await makeTestCluster({ nodes: [{ name: 'node' }] })).get('node') ?? assert.fail()
 const keys = await createBootKeys()
-/** Exceeds the kernel's buffers. */
-const large = randomBytes(16 * 2 ** 20)
 
 interface Listener {
   readonly name: string
@@ -60,7 +56,7 @@ const listeners: readonly Listener[] = [
 ]
 
 for (const { name, maxConnections, root, open } of listeners) {
-  it(`at the limit of the ${name} port, an idle connection gives way before a running one, and it ends with FIN`, async () => {
+  it(`at the limit of the ${name} port, only an idle connection gives way, and it ends with FIN`, async () => {
     await using node = await startPlane(member, { host: reserveAddress(), limits: { maxConnections } })
     const dial = await open(node)
     const path = blobPath(node.control.local.put(Buffer.from('layer'))).replace('/v2', root)
@@ -89,28 +85,5 @@ for (const { name, maxConnections, root, open } of listeners) {
     lookups.resolve()
     await eventually(() => running.every(({ text }) => text.endsWith('layer')))
     for (const { socket } of running) socket.destroy()
-  })
-
-  it(`at the limit of the ${name} port, a client that has stopped reading gives way, and its body ends with FIN`, async () => {
-    const limits = { maxConnections: maxConnections / 2 }
-    await using node = await startPlane(member, { host: reserveAddress(), limits })
-    const dial = await open(node)
-    const send = (content: Buffer) => {
-      const path = blobPath(node.control.local.put(content)).replace('/v2', root)
-      const socket = dial()
-      socket.write(`GET ${path} HTTP/1.1\r\nhost: mirror\r\nconnection: close\r\n\r\n`)
-      return socket
-    }
-    const stalled = send(large)
-    await eventually(() => node.plane.requestsInFlight() === 1)
-    await eventually(async () => (await text(send(Buffer.from('layer')))).endsWith('layer'), {
-      intervalMs: 200,
-    })
-    await eventually(() => node.plane.requestsInFlight() === 0)
-    // A reset would reject.
-    const received = await buffer(stalled)
-    const body = received.subarray(received.indexOf('\r\n\r\n') + 4)
-    assert.ok(body.length > 0 && body.length < large.length)
-    assert.ok(body.equals(large.subarray(0, body.length)))
   })
 }
