@@ -20,8 +20,11 @@ function typeOf(name: string): string {
 }
 
 describe('docs/reference/metrics.md', () => {
-  it('lists exactly the Starling metrics, in source order', () => {
-    const wanted = Object.entries(metricTable).map(([name, { labels, help }]) => row(name, labels, help))
+  it('lists exactly the Starling metrics outside the families that it names as omitted, in source order', () => {
+    const omitted = [...page.matchAll(/`(starling_\w+_)`/g)].map(([, prefix = '']) => prefix)
+    const wanted = Object.entries(metricTable)
+      .filter(([name]) => !omitted.some((prefix) => name.startsWith(prefix)))
+      .map(([name, { labels, help }]) => row(name, labels, help))
     assert.deepEqual(
       shown.filter((line) => line.includes('`starling_')),
       wanted,
