@@ -55,8 +55,7 @@ const portValues: Readonly<Record<string, string>> = {
 const notes: Readonly<Record<string, string>> = {
   registry:
     '`workers` defaults to 1 if the process is limited to two CPUs or less than 2 GiB, as in the chart.',
-  transfer:
-    'See [Slow links and sites](../guides/slow-links.md) and [Sources of a pull](../../lib/mirror/SOURCES.md).',
+  transfer: 'See [Slow links and sites](../guides/slow-links.md).',
   p2p: 'On standalone hosts, list at least two nodes in `bootstrap`, and one for every 500 nodes.',
   supervisor: 'Only [servers of standalone hosts](../standalone/servers.md) use these keys.',
   trust:

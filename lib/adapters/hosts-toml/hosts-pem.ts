@@ -1,4 +1,5 @@
-// The TLS material inside a generated hosts.toml.
+// The TLS material inside a generated hosts.toml. Containerd reads it just after the rest of the file, so a pull that starts in the instant
+// in which an operator replaces the file can fail once.
 
 import { tlsKey } from './hosts-read.ts'
 

@@ -1,6 +1,6 @@
 /**
  * The reasons for which a transfer abandons its source, each with its description for the request's log line.
- * lib/mirror/SOURCES.md lists the same codes.
+ * docs/reference/metrics.md lists the same codes.
  */
 export const leaveReasons = {
   failed: 'the request failed',

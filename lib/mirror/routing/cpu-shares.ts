@@ -24,7 +24,7 @@ export class CpuShares {
   #samples: readonly (PullCpuTimes & { readonly atMs: number })[] = []
   #sampledMs = Number.NEGATIVE_INFINITY
 
-  /** @param read returns undefined if containerd's process is not visible */
+  /** @param read returns undefined if containerd's process is not visible, as from a pod */
   constructor(read: () => PullCpuTimes | undefined = () => undefined) {
     this.#read = read
   }

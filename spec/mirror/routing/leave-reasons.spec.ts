@@ -14,7 +14,7 @@ function listed(file: string, heading: string) {
 }
 
 test('the manual lists every reason to leave a source, and no other', () => {
-  assert.deepEqual(listed('lib/mirror/SOURCES.md', 'Reason').sort(), Object.keys(leaveReasons).sort())
+  assert.deepEqual(listed('docs/reference/metrics.md', 'Reason').sort(), Object.keys(leaveReasons).sort())
 })
 
 test("the maintainers' page lists the rules in their order", () => {

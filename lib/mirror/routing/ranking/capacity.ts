@@ -1,7 +1,8 @@
 /**
  * A capacity test shows whether a leader's own link or disk limits its download, without using the uplink. The leader
  * receives data from a follower, and writes as much through containerd. If both are faster than its running download, the
- * bottleneck is further upstream, where a trial would share it.
+ * bottleneck is further upstream, where a trial would share it. The test cannot detect a slow route that only the leader uses, such as
+ * its own proxy.
  */
 import { sourcePolicy } from './policy.ts'
 

@@ -125,7 +125,7 @@ function assertDelivered({ blob, wanted }: Mix, { result, sink }: Run): void {
   )
 }
 
-/** The corruption that "Verification" in lib/mirror/SOURCES.md names: no second holder confirms the pieces of a large, slow or resumed blob. */
+/** The corruption that "Verification" in lib/TRANSFER-PATH.md names: no second holder confirms the pieces of a large, slow or resumed blob. */
 function isUndetectable({ blob, holders }: Mix, { sink, durationMs }: Run): boolean {
   const { body } = sink
   if (body === undefined || (sink.isCorrect && sink.bytes === rangeLength(body))) return false
