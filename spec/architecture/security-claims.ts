@@ -4,7 +4,6 @@ export const securityPages: readonly string[] = [
   'docs/advanced/compromised-nodes.md',
   'docs/guides/proxy.md',
   'docs/reference/threat-model.md',
-  'lib/mirror/ACCESS-RULES.md',
   'docs/reference/security-review.md',
 ]
 
@@ -20,17 +19,22 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'mirror/access/contract',
       'integration/pull-contract',
     ],
-    'A kept copy changes no access': ['mirror/access/outage-contract', 'integration/keep'],
-    'Private content is served only under its own name': [
-      'mirror/routing/private-images',
-      'mirror/routing/registry-of-digest',
-    ],
-  },
-  'why-an-image-is-public': {
     'Each grant ends with its basis': [
       'mirror/access/bases',
       'mirror/access/contract',
       'integration/pull-contract',
+    ],
+    'An image is private without evidence that it is public': [
+      'integration/private-detection',
+      'mirror/access/open-images',
+      'adapters/upstream/registry-client',
+      'adapters/upstream/classify',
+    ],
+    'Held images are classified in the background': ['mirror/access/held-images'],
+    'A kept copy changes no access': ['mirror/access/outage-contract', 'integration/keep'],
+    'Private content is served only under its own name': [
+      'mirror/routing/private-images',
+      'mirror/routing/registry-of-digest',
     ],
   },
   'registries-without-endpoints': {
@@ -40,6 +44,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
     ],
   },
   'shared-layers': {
+    'A public image gets no private layer': ['mirror/access/common-layers'],
     'A private layer goes only to private images of its owner': [
       'mirror/access/common-layers',
       'mirror/access/histories',
@@ -52,15 +57,6 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'mirror/access/histories',
       'integration/docker',
     ],
-  },
-  'automatic-detection': {
-    'An image is private without evidence that it is public': [
-      'integration/private-detection',
-      'mirror/access/open-images',
-      'adapters/upstream/registry-client',
-    ],
-    'Held images are classified in the background': ['mirror/access/held-images'],
-    "Only containerd's hosts are contacted": ['integration/registry-hosts'],
   },
   'confirm-that-an-image-is-protected': {
     'Check reports exposed images and open endpoints': ['tools/check/private-check'],
@@ -75,24 +71,17 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   'other-modes': {
     'Each mode follows its rules': ['mirror/access/histories', 'mirror/access/public-settings'],
   },
-  'sharing-a-layer': { 'A public image gets no private layer': ['mirror/access/common-layers'] },
-  'responses-to-an-anonymous-request': { 'Each response has its class': ['adapters/upstream/classify'] },
   'proofs-of-an-outage': {
     'Only a proof of an outage counts': ['mirror/access/silent-registries', 'adapters/upstream/classify'],
   },
-  'content-that-several-registries-share': {
-    'Private content is served only under its own registry': ['mirror/routing/registry-of-digest'],
-  },
   'withdrawn-images': {
+    "A refusal counts unless it is a web page, and a block only in a registry's format": [
+      'adapters/upstream/refusals',
+    ],
     "A registry's explicit refusal or block applies on every node, until its next success": [
       'mirror/access/daily-checks',
       'mirror/access/withdrawals',
       'integration/withdrawn-images',
-    ],
-  },
-  'detecting-a-withdrawal': {
-    "A refusal counts unless it is a web page, and a block only in a registry's format": [
-      'adapters/upstream/refusals',
     ],
   },
   'images-that-the-registry-lacks': {
@@ -103,6 +92,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
       'mirror/access/namespaces',
       'integration/kubernetes-outage',
     ],
+    'Every pod that names the image needs a record': ['mirror/access/namespaces'],
     'A host without a kubelet is no exception': [
       'mirror/access/outage-audiences',
       'integration/private-guards',
@@ -183,11 +173,6 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   imports: {
     "A peer's tag does not override an entry": ['integration/cluster-import'],
-  },
-  'pods-in-an-outage': {
-    'Every pod that names the image needs a record': ['mirror/access/namespaces'],
-  },
-  'a-members-influence-on-imports': {
     'Only the chosen node supplies entries': ['tools/cli/kubectl-plugin'],
   },
   repairs: {
@@ -241,7 +226,6 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
 
 /** These sections contain only an overview or manual steps. */
 export const sectionsWithoutClaims: readonly string[] = [
-  'access-rules',
   'trust-a-ca',
   'set-the-proxy',
   'images-that-are-already-on-a-node',
