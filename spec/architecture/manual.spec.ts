@@ -38,6 +38,18 @@ it('every relative link in the manual leads to a file and a heading', () => {
   assert.deepEqual(broken, [])
 })
 
+it("no page of the manual links to the source or a maintainers' guide", () => {
+  // The benchmarks cite simulations, whose results only that guide has.
+  const allowed = 'docs/reference/benchmarks.md: lib/SIMULATIONS.md'
+  const links = filesOf('docs/**/*.md').flatMap((page) =>
+    matches(page, /\]\(([^):#]+)/g)
+      .map((link) => join(dirname(page), link))
+      .filter((target) => target.split('/')[0] === 'lib')
+      .map((target) => `${page}: ${target}`),
+  )
+  assert.deepEqual([...new Set(links)], [allowed])
+})
+
 it('the index lists every page', () => {
   const listed = matches('docs/README.md', /\]\(([^)#]+)/g).map((link) => join('docs', link))
   assert.deepEqual(

@@ -5,7 +5,7 @@ import { it } from 'node:test'
 import { projectDir } from '../support/project.ts'
 
 const read = (path: string) => readFileSync(join(projectDir, path), 'utf8')
-const guide = read('lib/CATALOG-AND-ACCESS.md')
+const guide = read('lib/CATALOG.md')
 const sources = globSync('lib/{images,mirror,node}/**/*.ts', { cwd: projectDir }).map(read)
 const inSources = (pattern: RegExp) => sources.flatMap((text) => text.match(pattern) ?? [])
 /** They build the marks of the guide's rows. */

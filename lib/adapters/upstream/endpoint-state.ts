@@ -1,4 +1,4 @@
-// The only rule for "is this endpoint silent?". It performs no I/O. lib/TAG-PATH.md describes its use.
+// The only rule for "is this endpoint silent?". It performs no I/O. lib/ADMISSION.md describes its use.
 
 import { briefMs } from '../../base/core/tag-check.ts'
 

@@ -10,7 +10,7 @@ import { projectDir } from '../../support/project.ts'
 // The page on the catalog quotes signed texts that begin with "starling", which are no commands.
 const pages = globSync(['*.md', '{docs,lib}/**/*.md'], {
   cwd: projectDir,
-  exclude: ['lib/CATALOG-AND-ACCESS.md'],
+  exclude: ['lib/CATALOG.md'],
 })
 
 interface Documented {

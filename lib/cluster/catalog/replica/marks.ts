@@ -1,6 +1,6 @@
 /**
  * A mark is a node's statement about itself, such as "I have pinned this import". It travels as a grant for the digest of its text.
- * No manifest has that digest, so it opens nothing. lib/CATALOG-AND-ACCESS.md lists all marks.
+ * No manifest has that digest, so it opens nothing. lib/CATALOG.md lists all marks.
  */
 import { hash } from 'node:crypto'
 import type { CatalogMark, CatalogService } from '../../../base/core/cluster.ts'
