@@ -20,11 +20,10 @@ import { pluginTests } from './kubernetes/plugin.ts'
 import { restrictedNetworkTests } from './kubernetes/restricted-network.ts'
 
 const programs = await findKubernetes()
-const page = 'docs/install/k3s.md'
 
-it("the README's installation commands are those of the K3s page", () => {
+it("the README's installation commands are those of the manual", () => {
   const [commands = ''] = codeBlocks('README.md', 'sh', 'Install')
-  assert.ok(codeBlocks(page, 'sh').join('').includes(commands), commands)
+  assert.ok(codeBlocks('docs/kubernetes/install.md', 'sh').join('').includes(commands), commands)
 })
 
 describe('an installation on the layout of K3s', { skip: 'missing' in programs && programs.missing }, () => {
@@ -73,15 +72,15 @@ describe('an installation on the layout of K3s', { skip: 'missing' in programs &
     assert.equal(JSON.parse(await shell('kubectl starling status --output json')).traffic.savedBytes, 0)
   })
 
-  it(`follows ${page} to a pull from a peer`, async () => {
-    const [trial = ''] = codeBlocks(page, 'sh', 'Pull from a peer')
+  it('follows the manual to a pull from a peer', async () => {
+    const [trial = ''] = codeBlocks('docs/kubernetes/verify.md', 'sh', 'Pull from a peer')
     const name = /--image=docker\.io\/(\S+)/.exec(trial)?.[1] ?? ''
     const image = await sleepingImage('trial', 5_000_000)
     await pushImage(cluster.registry, name, image)
     cluster.registry.forget()
     const output = await shell(trial)
 
-    const [sample = ''] = codeBlocks(page, 'text', 'Pull from a peer')
+    const [sample = ''] = codeBlocks('docs/kubernetes/verify.md', 'text', 'Pull from a peer')
     for (const text of [sample, output]) {
       const lines = text.split('\n').map((line) => line.split(/ {2,}/))
       const at = lines.findIndex(([first]) => first === 'STARTED')
@@ -116,8 +115,8 @@ describe('an installation on the layout of K3s', { skip: 'missing' in programs &
 
   // The further situations include an uninstallation during pulls.
   if (isGate)
-    it(`uninstalls as ${page} shows`, async () => {
-      await shell(codeBlocks(page, 'sh', 'Uninstall').join(''))
+    it('uninstalls with the default options', async () => {
+      await shell('kubectl starling uninstall')
       assert.doesNotMatch(await shell('kubectl get daemonsets,configmaps -n starling -o name'), /starling/)
       for (const node of cluster.machines)
         assert.equal(

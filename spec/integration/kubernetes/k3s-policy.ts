@@ -125,7 +125,7 @@ export function k3sPolicyTests(getCluster: () => KubeCluster, shell: Shell): voi
     it('uninstalls without a failed pull, and leaves no block, generated file or program', async (test) => {
       await shell('helm get values starling -n starling -o yaml >values.yaml')
       await whilePulling(nodes()[1], 'docker.io/team/steady:1', async () => {
-        const output = await shell(codeBlocks('docs/install/k3s.md', 'sh', 'Uninstall').join(''))
+        const output = await shell('kubectl starling uninstall')
         test.diagnostic(output)
         assert.match(output, /starling-authority/)
       })
