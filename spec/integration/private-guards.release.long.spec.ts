@@ -58,7 +58,9 @@ describe('private images beside a containerd without Starling', { skip: skipPref
       set({ quota: 429, hasQuotaForAll: true })
       using pod = world.schedule(second, name, shop)
       assert.deepEqual([await pulls(control, name), await pod.start()], [false, false])
-      assert.ok(pod.status().includes(`${registry} does not serve the manifest`), pod.status())
+      // Containerd shows only the mirror's response, which knows the cause from the second attempt on.
+      assert.equal(await pod.start(), false)
+      assert.match(pod.status(), /rate limit/)
       await shows(second, name, 'manifest-unserved')
       const { outcome, fix } = await world.explain(second, name)
       assert.equal(outcome, 'fails')

@@ -107,7 +107,8 @@ for (const status of [429, 503])
         response.writeHead(status).end()
     })
     using pod = b.schedule(image, 'shop')
-    await assert.rejects(b.containerd.pull(image.name, { credentials }), /424/)
+    for (const error of [/404/, /424/])
+      await assert.rejects(b.containerd.pull(image.name, { credentials }), error)
     pod.fail(image.name)
 
     const { pullable, remedy } = (await outlook()) ?? {}

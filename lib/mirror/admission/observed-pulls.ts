@@ -26,8 +26,7 @@ export async function observePull(
     // A repeated claim has no entry either.
     if (entry === undefined && !claim.isSpooled && claim.lost.length === 0) pulls.unserved(part)
     // Containerd still tries the registry, but reports only the first host's error for a download.
-    const isLeft = answer.miss === 'private-manifest'
-    const failure = failures.causeOf(part) ?? (isLeft ? `${registry} does not serve the manifest` : undefined)
+    const failure = failures.causeOf(part)
     return failure === undefined ? answer : { failure, ...answer }
   }
   const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }

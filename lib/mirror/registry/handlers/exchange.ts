@@ -125,12 +125,7 @@ export class Exchange {
     const failure = missFailure(answer, subject)
     // Containerd also resolves a digest as a blob, but only after a 404 for the manifest.
     if (answer.failure !== undefined && (!head || target.kind === 'tag' || subject === 'blob'))
-      // The registry normally serves a private manifest, so the request's record keeps its routine reason.
-      return void this.fail({
-        ...failure,
-        ...failedPull(answer.failure),
-        ...(answer.miss === 'private-manifest' && { message: failure.message }),
-      })
+      return void this.fail({ ...failure, ...failedPull(answer.failure) })
     const canRetry = answer.miss === 'still-listing' && this.rights.role === 'peer'
     this.fail(canRetry ? { ...failure, ...askAgain } : failure, answer.nextHost)
     return undefined
