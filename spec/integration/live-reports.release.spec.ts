@@ -26,7 +26,7 @@ import { kubeletPull } from './cri-rollout.ts'
 
 const mebibyte = 2 ** 20
 const waits = { timeoutMs: 90_000, intervalMs: 250 }
-/** Containerd writes a mebibyte well within the time after which a download counts as stalled. */
+/** Containerd writes a mebibyte well within the time after which a download counts as waiting. */
 const slowRate = mebibyte / 4
 const pictures = join(import.meta.dirname, '../../.tmp/live-reports')
 

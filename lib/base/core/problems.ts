@@ -175,7 +175,7 @@ export const problemCatalog = {
   OUTAGE_DECLARED: warning(() => `Once the registry works, run ${command('outage REGISTRY --end')}`),
   REGISTRY_UNREACHABLE: warning('Check the registry, and the network between it and the node'),
   REGISTRY_STALLED: warning(
-    'If the stall lasts, check the registry, and the network between it and the node',
+    'If the stall lasts, check the registry, any cache in front of it, and the network to them',
   ),
   REGISTRY_RATE_LIMITED: warning(capitalized(limitRemedies)),
   REGISTRY_HOSTS_UNKNOWN: warning(

@@ -18,6 +18,10 @@ function node({ isLocal = false, excluded = [] as RegExp[] } = {}) {
     clock.pass(1)
     return reportOf({ startedAtMs: clock.wallMs(), durationMs: 0, ...changes })
   }
+  function waitingAfter(ms: number) {
+    clock.pass(ms)
+    return waitingPulls(pulls.pulls(), new OfferFilter({ excluded }), () => isLocal, clock.wallMs())
+  }
   return {
     clock,
     pulls,
@@ -27,11 +31,8 @@ function node({ isLocal = false, excluded = [] as RegExp[] } = {}) {
       clock.pass(1)
       pulls.downloading([{ digest, sizeBytes: 1000, reachedBytes }])
     },
-    waitsAfter(ms: number) {
-      clock.pass(ms)
-      const filter = new OfferFilter({ excluded })
-      return waitingPulls(pulls.pulls(), filter, () => isLocal, clock.wallMs()).map(({ image }) => image)
-    },
+    waitsAfter: (ms: number) => waitingAfter(ms).map(({ image }) => image),
+    isStalledAfter: (ms: number) => waitingAfter(ms)[0]?.isStalled,
   }
 }
 
@@ -83,6 +84,15 @@ describe('a pull waits for its registry', () => {
     pulls.downloading([])
     assert.deepEqual(waitsAfter(30_000), [])
   })
+})
+
+it('a registry that needs 3 s for each request, or sends 24 KiB/s, is only slow', () => {
+  const { request, reach, isStalledAfter } = node()
+  request({ ...tag, ...declined })
+  assert.deepEqual([isStalledAfter(18_000), isStalledAfter(2_000)], [false, true])
+  request(declined)
+  reach(100)
+  assert.deepEqual([isStalledAfter(43_000), isStalledAfter(47_000)], [false, true])
 })
 
 describe('a failed pull has resumed', () => {
