@@ -17,8 +17,8 @@ import {
 const manifestWaitMs = 5_000
 /** The same for a download. Containerd writes in steps of 1 MiB, so a shorter pause may only show a slow link. */
 const downloadWaitMs = 30_000
-/** A slow registry or link explains a shorter wait: a login takes three requests, first of Starling and then of containerd. */
-const stalledAfterMs = { manifests: 20_000, blobs: 90_000 }
+/** A slow registry or link explains a shorter wait: a login takes three requests. Containerd abandons a handshake after 10 s. */
+const stalledAfterMs = { manifests: 10_000, blobs: 90_000 }
 /** Containerd tries the registry twice before the second entry. It reports no cancellation, so a wait ends after this time. */
 const maxWaitMs = 2 * retryTimings.responseMs + manifestWaitMs
 

@@ -89,7 +89,7 @@ describe('a pull waits for its registry', () => {
 it('a registry that needs 3 s for each request, or sends 24 KiB/s, is only slow', () => {
   const { request, reach, isStalledAfter } = node()
   request({ ...tag, ...declined })
-  assert.deepEqual([isStalledAfter(18_000), isStalledAfter(2_000)], [false, true])
+  assert.deepEqual([isStalledAfter(9_000), isStalledAfter(1_000)], [false, true])
   request(declined)
   reach(100)
   assert.deepEqual([isStalledAfter(43_000), isStalledAfter(47_000)], [false, true])
