@@ -131,7 +131,7 @@ export class FailedPulls implements FailureObserver {
 
   unserved(part: RequestedPart, isLeftToRegistry = false): string {
     const pull = this.#options.pulls.unserved(part)
-    const unserved = part.isManifest ? 'the manifest, as after its rate limit' : 'a layer'
+    const unserved = part.isManifest ? 'the manifest' : 'a layer'
     const cause = this.#limitCauseOf(part) ?? `${part.registry} does not serve ${unserved}`
     if (pull === undefined && !part.isManifest) {
       void this.#checkPart(part, undefined)

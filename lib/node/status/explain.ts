@@ -3,6 +3,7 @@ import type { ExplainView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
+import { diversionFix } from '../../base/core/diversion.ts'
 import type { BlobName, RequestReport } from '../../base/core/lookup.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
@@ -124,7 +125,8 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   return {
     ...view,
     ...(!(needsCredentials && outcome === 'credentials-required') && advice),
-    ...(authorization?.response === 'waiting' && fix && { fix }),
+    // A diversion explains a pod's wait better than its secret or an outage.
+    ...(authorization?.response === 'waiting' && fix && !diversionFix(step.text) && { fix }),
     outcome: needsCredentials ? 'credentials-required' : outcome,
     steps: [...steps, step],
   }
