@@ -13,12 +13,10 @@ import {
   startOf,
 } from './pull-record.ts'
 
-/** A pull counts as waiting after this long without a name or a manifest. */
-const manifestWaitMs = 5_000
+/** A pull counts as waiting after this long without a name or a manifest. A slow registry's login takes three requests. */
+const manifestWaitMs = 10_000
 /** The same for a download. Containerd writes in steps of 1 MiB, so a shorter pause may only show a slow link. */
-const downloadWaitMs = 30_000
-/** A slow registry or link explains a shorter wait: a login takes three requests. Containerd abandons a handshake after 10 s. */
-const stalledAfterMs = { manifests: 10_000, blobs: 90_000 }
+const downloadWaitMs = 60_000
 /** Containerd tries the registry twice before the second entry. It reports no cancellation, so a wait ends after this time. */
 const maxWaitMs = 2 * retryTimings.responseMs + manifestWaitMs
 
@@ -28,8 +26,6 @@ export interface WaitingPull {
   readonly image: string
   /** Wall clock. */
   readonly sinceMs: number
-  /** It has waited longer than a slow registry would explain. */
-  readonly isStalled: boolean
   /** The tags and digests that it has requested. */
   readonly parts: Pick<ReadonlySet<string>, 'has'>
 }
@@ -55,7 +51,8 @@ export function waitingPulls(
   mayEndUnseen: (name: PulledName) => boolean,
   nowMs: number,
 ): WaitingPull[] {
-  function waitingSince(parts: readonly ContainerdPart[], last: ContainerdPart, registry: string) {
+  function waitingSince(parts: readonly ContainerdPart[], registry: string): number | undefined {
+    const last = parts.reduce((latest, part) => (startOf(part) >= startOf(latest) ? part : latest))
     const downloads = parts.flatMap(({ download: { fromRegistry } }) =>
       fromRegistry?.isOpen ? fromRegistry : [],
     )
@@ -80,13 +77,11 @@ export function waitingPulls(
     const { registry, repository, tag } = record
     if (registry === undefined || isStored(record)) continue
     const parts = record.parts.values().filter(isRequested).toArray()
-    const last = parts.toSorted((a, b) => startOf(a) - startOf(b)).at(-1)
-    const sinceMs = last && waitingSince(parts, last, registry)
-    if (last === undefined || sinceMs === undefined) continue
-    const isStalled = nowMs - sinceMs >= stalledAfterMs[last.kind]
+    const sinceMs = parts.length === 0 ? undefined : waitingSince(parts, registry)
+    if (sinceMs === undefined) continue
     const reference = tag ?? parts.find(({ kind }) => kind === 'manifests')?.target
     const image = imageName(record, reference)
-    waits.set(record, { registry, repository, image, sinceMs, isStalled, parts: record.parts })
+    waits.set(record, { registry, repository, image, sinceMs, parts: record.parts })
   }
   return waits.size === 0 ? [] : sharedRecords(records, filter).flatMap((record) => waits.get(record) ?? [])
 }

@@ -43,9 +43,7 @@ export function fallbackStep(
       'rate-limited',
       `containerd falls back to ${next}, where Starling meets ${describeLimit(limit)}`,
     )
-  const waiting = sources.activity
-    .waiting()
-    .flatMap((one) => (one.isStalled && one.registry === registry ? one.image : []))
+  const waiting = sources.activity.waiting().flatMap((one) => (one.registry === registry ? one.image : []))
   if (waiting.length > 0)
     return stepOf(
       'warning',

@@ -49,7 +49,6 @@ function stallOf(
   if (waiting.length === 0) return {}
   const waitingPulls = [...new Set(waiting.map(({ image }) => image))].sort()
   if (state !== 'up' && state !== 'unknown') return { waitingPulls }
-  if (!waiting.some(({ isStalled }) => isStalled)) return {}
   const since = new Date(Math.min(...waiting.map(({ sinceMs }) => sinceMs))).toISOString()
   return { state: 'stalled', since, waitingPulls }
 }

@@ -145,7 +145,7 @@ test('a pull that waits for its registry is listed once, also for peers', async 
   download('d', 5)
   requests.downloading([...downloads.values()])
   request('manifests/1', { method: 'HEAD', beforeRegistry: true })
-  time.nowMs += 30_000
+  time.nowMs += 60_000
   const pulls = await list()
   assert.deepEqual(
     pulls.map(({ image, bytes, isWaiting }) => [image, bytes, isWaiting]),

@@ -18,10 +18,6 @@ function node({ isLocal = false, excluded = [] as RegExp[] } = {}) {
     clock.pass(1)
     return reportOf({ startedAtMs: clock.wallMs(), durationMs: 0, ...changes })
   }
-  function waitingAfter(ms: number) {
-    clock.pass(ms)
-    return waitingPulls(pulls.pulls(), new OfferFilter({ excluded }), () => isLocal, clock.wallMs())
-  }
   return {
     clock,
     pulls,
@@ -31,8 +27,11 @@ function node({ isLocal = false, excluded = [] as RegExp[] } = {}) {
       clock.pass(1)
       pulls.downloading([{ digest, sizeBytes: 1000, reachedBytes }])
     },
-    waitsAfter: (ms: number) => waitingAfter(ms).map(({ image }) => image),
-    isStalledAfter: (ms: number) => waitingAfter(ms)[0]?.isStalled,
+    waitsAfter(ms: number) {
+      clock.pass(ms)
+      const filter = new OfferFilter({ excluded })
+      return waitingPulls(pulls.pulls(), filter, () => isLocal, clock.wallMs()).map(({ image }) => image)
+    },
   }
 }
 
@@ -43,8 +42,8 @@ describe('a pull waits for its registry', () => {
     const { clock, begin, request, waitsAfter } = node()
     begin({ ...tag, status: 0 })
     const startedAtMs = clock.wallMs()
-    assert.deepEqual([waitsAfter(4_000), waitsAfter(1_000)], [[], listed])
-    request({ ...tag, ...declined, running: 'a', startedAtMs, durationMs: 5_000 })
+    assert.deepEqual([waitsAfter(9_000), waitsAfter(1_000)], [[], listed])
+    request({ ...tag, ...declined, running: 'a', startedAtMs, durationMs: 10_000 })
     assert.deepEqual([waitsAfter(0), waitsAfter(60_000), waitsAfter(10_000)], [listed, listed, []])
   })
 
@@ -52,9 +51,9 @@ describe('a pull waits for its registry', () => {
     for (const next of [manifest, { ...tag, ...failed }]) {
       const { request, waitsAfter } = node()
       request({ ...tag, ...declined })
-      assert.deepEqual(waitsAfter(5_000), listed)
+      assert.deepEqual(waitsAfter(10_000), listed)
       request(next)
-      assert.deepEqual(waitsAfter(5_000), [])
+      assert.deepEqual(waitsAfter(10_000), [])
     }
   })
 
@@ -66,7 +65,7 @@ describe('a pull waits for its registry', () => {
     ] as const) {
       const one = node(options as object)
       one.request({ ...tag, ...request })
-      assert.deepEqual(one.waitsAfter(5_000), [])
+      assert.deepEqual(one.waitsAfter(10_000), [])
     }
   })
 
@@ -75,24 +74,15 @@ describe('a pull waits for its registry', () => {
     request(tag)
     request(declined)
     reach(100)
-    assert.deepEqual([waitsAfter(29_000), waitsAfter(1_000)], [[], listed])
+    assert.deepEqual([waitsAfter(59_000), waitsAfter(1_000)], [[], listed])
     reach(200)
-    assert.deepEqual([waitsAfter(0), waitsAfter(30_000)], [[], listed])
+    assert.deepEqual([waitsAfter(0), waitsAfter(60_000)], [[], listed])
     begin({ path: `/v2/team/app/blobs/${fakeDigest('other')}` })
-    assert.deepEqual(waitsAfter(30_000), [])
+    assert.deepEqual(waitsAfter(60_000), [])
     pulls.answering('1', [])
     pulls.downloading([])
-    assert.deepEqual(waitsAfter(30_000), [])
+    assert.deepEqual(waitsAfter(60_000), [])
   })
-})
-
-it('a registry that needs 3 s for each request, or sends 24 KiB/s, is only slow', () => {
-  const { request, reach, isStalledAfter } = node()
-  request({ ...tag, ...declined })
-  assert.deepEqual([isStalledAfter(9_000), isStalledAfter(1_000)], [false, true])
-  request(declined)
-  reach(100)
-  assert.deepEqual([isStalledAfter(43_000), isStalledAfter(47_000)], [false, true])
 })
 
 describe('a failed pull has resumed', () => {
