@@ -18,6 +18,7 @@ export function createNode({ listsPods = false, tryMs = 100, isLimited = false, 
   const state = {
     nowMs: 0,
     checks: 0,
+    rechecks: 0,
     check: isLimited ? limited : refused,
     isLimited,
     hasRecovered: false,
@@ -45,7 +46,10 @@ export function createNode({ listsPods = false, tryMs = 100, isLimited = false, 
     records: new PullRecords(),
     originalOf: (_, asked) => asked.replace('rewritten/', ''),
     isLimited: () => state.isLimited,
-    isStillLimited: async () => !state.hasRecovered,
+    async isStillLimited() {
+      state.rechecks += 1
+      return !state.hasRecovered
+    },
     isStandalone: async () => isStandalone,
     listPods: listsPods ? listPods : undefined,
     listRunning: async () => state.running ?? Promise.reject(new Error('containerd is down')),

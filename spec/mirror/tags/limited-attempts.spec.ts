@@ -211,6 +211,33 @@ for (const [title, options, intervalsMs] of [
     }
   })
 
+for (const [title, pullSecrets, isLimited, hasRecovered, expected] of [
+  [
+    'with several secrets tries the next one after the end of a limit',
+    ['a', 'b'],
+    true,
+    true,
+    [undefined, 1],
+  ],
+  [
+    "with several secrets gets the cluster's build while the limit lasts",
+    ['a', 'b'],
+    true,
+    false,
+    ['cluster', 1],
+  ],
+  ['with one secret needs no confirmation of the limit', ['a'], true, true, ['cluster', 0]],
+  ['that was refused needs no confirmation of a limit', ['a', 'b'], false, true, ['cluster', 0]],
+] as const)
+  it(`the retry of a pod ${title}`, async () => {
+    const { state, attempt, factsOf } = createNode({ listsPods: true, isLimited })
+    state.others = [{ ...factsOf('pod', 'team', false), pullSecrets }]
+    assert.equal(await attempt(false), undefined)
+    const others = [{ ...factsOf('pod', 'team', true), pullSecrets }]
+    Object.assign(state, { nowMs: state.nowMs + 12_000, hasRecovered, others })
+    assert.deepEqual([await attempt(false), state.rechecks], expected)
+  })
+
 it('a restarting pod without pull secrets is not taken for a client that repeats its pull', async () => {
   const { state, attempt, factsOf } = createNode({ listsPods: true, tryMs: 4_000 })
   const images = [{ name: 'r.test/app:1', isAwaited: false, runsIn: 'main' }]
