@@ -159,7 +159,7 @@ export function createUpstreamReach(options: UpstreamReachOptions): UpstreamReac
     return probe.result
   }
 
-  /** Whether this is the first call with the key for so long. */
+  /** Returns true at most once in `intervalMs` for each key. */
   function isDue(key: string, intervalMs: number): boolean {
     const nowMs = clock.monotonicMs()
     if (nowMs - (misses.peek(key) ?? -Infinity) < intervalMs) return false

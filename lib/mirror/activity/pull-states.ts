@@ -63,7 +63,7 @@ export function waitingPulls(
     }
     const { report, isRunning } = last.request
     if (nowMs - report.startedAtMs < manifestWaitMs) return undefined
-    // Only the check at the registry delays the response to a HEAD for so long.
+    // A HEAD request that still runs after `manifestWaitMs` is waiting for the check at the registry.
     if (isRunning) return report.method === 'HEAD' ? report.startedAtMs : undefined
     // Without a second entry, a pull that has failed would look the same.
     const isAtRegistry = isMiss(report) && report.beforeRegistry && last.arrival === undefined
