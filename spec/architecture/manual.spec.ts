@@ -39,15 +39,13 @@ it('every relative link in the manual leads to a file and a heading', () => {
 })
 
 it("no page of the manual links to the source or a maintainers' guide", () => {
-  // The benchmarks cite simulations, whose results only that guide has.
-  const allowed = 'docs/reference/benchmarks.md: lib/SIMULATIONS.md'
   const links = filesOf('docs/**/*.md').flatMap((page) =>
     matches(page, /\]\(([^):#]+)/g)
       .map((link) => join(dirname(page), link))
-      .filter((target) => target.split('/')[0] === 'lib')
+      .filter((target) => /^(?:lib|spec)(?:\/|$)/.test(target))
       .map((target) => `${page}: ${target}`),
   )
-  assert.deepEqual([...new Set(links)], [allowed])
+  assert.deepEqual(links, [])
 })
 
 it('the index lists every page', () => {

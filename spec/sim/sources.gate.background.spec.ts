@@ -97,7 +97,7 @@ for (const [duration, scale, maxNodes, sweepSeeds] of [
   })
 }
 
-// lib/SIMULATIONS.md publishes these rates.
+// docs/reference/benchmarks.md publishes these rates.
 if (isMeasuring)
   for (const isFaulty of [false, true])
     test(`the published rollouts ${isFaulty ? 'with' : 'without'} a fault keep their rates`, () =>
