@@ -18,7 +18,7 @@ const { registry, api } = cluster
 const settings = { 'keepUsed.enabled': true, 'keepUsed.copies': 1, 'public.duringOutage': 'namespaces' }
 const holder = await cluster.start('holder', settings)
 const node = await cluster.start('node', settings)
-const host = await cluster.add('host')
+const host = await cluster.add('host', { 'public.duringOutage': true })
 host.listsPods = false
 await host.start()
 await cluster.settle()
@@ -73,7 +73,7 @@ const kinds: Record<string, () => Promise<Crowd>> = {
     await eventually(async () => (await node.view.listImages({ search: image.name })).items[0]?.inUse, waits)
     return { through: node, pulls: times(image), awaited: image }
   },
-  'a private image on a standalone host': async () => ({
+  'a private image on a host that serves any client': async () => ({
     through: host,
     pulls: times(await cluster.seed(holder, 'private/*:1')),
   }),
