@@ -69,7 +69,7 @@ export const image = object(
     wholeCount: optional(nullable(number)),
     /** Only with the parameter `lost`, for an image that no live node holds: up to 20 absent nodes that had it. */
     lastHolders: optional(list(text)),
-    /** The nodes with a kept copy, if any. The last use can lag by six hours, and is null if none is known. */
+    /** The nodes with a kept copy, if any. The last use can lag by twelve hours, and is null if none is known. */
     kept: optional(object({ by: list(text), lastUsedAt: nullable(time) })),
     /** A container has used the build within `keepUsed.period`. Absent without `keepUsed`. */
     inUse: optional(flag),
