@@ -17,7 +17,7 @@ test('the command, the systemd unit, the image and the tests start Node with the
   assert.deepEqual(flagsIn('Dockerfile', /^ENTRYPOINT .*$/m), flags)
 })
 
-test('the command, the systemd unit and the image give the C library the same settings', () => {
+test('the command, the systemd unit, the image and the chart give the C library the same settings', () => {
   const variables = nodeVariables()
   assert.ok(variables.some((variable) => variable.startsWith('MALLOC_ARENA_MAX=')))
   for (const [file, line] of [
@@ -27,4 +27,10 @@ test('the command, the systemd unit and the image give the C library the same se
     const [found = ''] = line.exec(readFileSync(join(projectDir, file), 'utf8')) ?? []
     assert.deepEqual(found.match(/MALLOC_[A-Z_]+=\w+/g), variables, file)
   }
+  const chart = readFileSync(join(projectDir, 'deploy/helm/starling/templates/_program.tpl'), 'utf8')
+  const inChart = chart.matchAll(/name: (MALLOC_[A-Z_]+), value: "(\w+)"/g)
+  assert.deepEqual(
+    Array.from(inChart, ([, name, value]) => `${name}=${value}`),
+    variables,
+  )
 })
