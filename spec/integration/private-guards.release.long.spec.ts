@@ -60,7 +60,7 @@ describe('private images beside a containerd without Starling', { skip: skipPref
       assert.deepEqual([await pulls(control, name), await pod.start()], [false, false])
       // Containerd shows only the mirror's response, which knows the cause from the second attempt on.
       assert.equal(await pod.start(), false)
-      assert.match(pod.status(), /rate limit/)
+      assert.ok(pod.status().includes(`424 ${registry} does not serve the manifest`), pod.status())
       await shows(second, name, 'manifest-unserved')
       const { outcome, fix } = await world.explain(second, name)
       assert.equal(outcome, 'fails')
