@@ -22,7 +22,6 @@ import type {
   WhereView,
 } from '../../base/core/ops-view.ts'
 import type { OutageReadiness } from '../../base/core/outage-readiness.ts'
-import type { SpreadsView } from '../../base/core/spread.ts'
 import { readEvents } from './event-reader.ts'
 import { type OpsResponse, openResponse, readBody, sendRequest, unavailable } from './socket-request.ts'
 
@@ -55,7 +54,6 @@ export interface OpsClient {
   /** @throws StarlingError NOT_FOUND if the request is unknown or still running */
   request(id: string): Promise<RequestView>
   transfers(): Promise<TransfersView>
-  spread(): Promise<SpreadsView>
   history(): Promise<HistoryView>
   /** Returns cluster-wide traffic for the last hour. */
   activity(): Promise<ClusterActivityView>
@@ -148,7 +146,6 @@ export function createOpsClient(socketPath: string, timeoutMs?: number): OpsClie
     drainCheck: (node) => json(`/api/v1/drain-check/${encodeURIComponent(node)}`),
     request: (id) => json(`/api/v1/requests/${encodeURIComponent(id)}`),
     transfers: () => json('/api/v1/transfers'),
-    spread: () => json('/api/v1/spread'),
     history: () => json('/api/v1/history'),
     activity: () => json('/api/v1/activity'),
     cluster: () =>

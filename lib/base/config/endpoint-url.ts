@@ -10,8 +10,6 @@ export interface EndpointUrl {
   readonly path: string
   /** The path is not the usual `/v2`, so containerd must not add it. */
   readonly overridePath: boolean
-  /** User info can hold a password. */
-  readonly hasUserInfo: boolean
 }
 
 const maxUrlLength = 2048
@@ -55,7 +53,6 @@ export function parseEndpointUrl(text: string): EndpointUrl | string {
     scheme: usedScheme,
     path,
     overridePath: !usual,
-    hasUserInfo: userInfo !== undefined,
   }
 }
 

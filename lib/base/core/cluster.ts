@@ -249,7 +249,6 @@ export interface ClusterConnection {
   readonly peerId: PeerId
   readonly direction: 'inbound' | 'outbound'
   readonly remote: Endpoint | undefined
-  readonly openedMs: number
 }
 
 /** Manages libp2p connections. Every connection is fully authenticated. */

@@ -255,8 +255,6 @@ export interface TransferReport {
     /** The peer was at its limit (429). */
     | 'busy'
   readonly bytes: number
-  /** Milliseconds to the first byte; undefined if there was none. */
-  readonly firstByteMs: number | undefined
   readonly durationMs: number
   /** The measurements since the last progress report. */
   readonly rest?: Pick<TransferProgress, 'digest' | 'bytes' | 'waitedMs' | 'spent' | 'load' | 'isParent'> & {

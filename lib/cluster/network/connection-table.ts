@@ -72,7 +72,6 @@ export class ConnectionTable {
         peerId,
         direction: connection.direction,
         remote: toEndpoint(connection.remoteAddr),
-        openedMs: connection.timeline.open,
       })),
     )
   }

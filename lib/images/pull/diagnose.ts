@@ -44,7 +44,6 @@ export interface DiagnoseOptions {
   readonly platform: Platform
   /** Looks up how a request was served. Returns undefined if the operations API is unreachable. */
   readonly requestView: (id: string) => Promise<RequestView | undefined>
-  readonly onPiece?: (piece: Piece) => void
 }
 
 const viewTries = 20
@@ -55,7 +54,7 @@ const viewGapMs = 50
  * @throws StarlingError PEER_UNREACHABLE, TRUST_FILE_INVALID, TRUST_FILE_UNSAFE
  */
 export async function diagnosePull(options: DiagnoseOptions): Promise<PullReport> {
-  const { reference, platform, certsDir, onPiece } = options
+  const { reference, platform, certsDir } = options
   const order = await hostsOrder(certsDir, reference.registry, options.mirror.url)
   const mirror = await MirrorClient.open(options.mirror)
   const name = `pull-${randomBytes(9).toString('hex')}`
@@ -77,7 +76,6 @@ export async function diagnosePull(options: DiagnoseOptions): Promise<PullReport
       platform,
       nextId,
       async take(piece, bytes) {
-        onPiece?.(piece)
         digest ??= piece.target.digest
         ids = []
         const beganMs = performance.now()

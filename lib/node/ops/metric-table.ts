@@ -217,9 +217,3 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
 
   starling_event_loop_delay_seconds: gauge('Event loop delay of the main thread', 'quantile'),
 }
-
-/** Obsolete metrics that stay registered until 1.0 so that existing dashboards keep working. */
-export const formerMetrics: readonly string[] = [
-  'starling_catalog_held_total',
-  'starling_integrity_round_started_seconds',
-]

@@ -34,7 +34,6 @@ describe('peer address selection', () => {
       peerId: peer.peerId,
       direction: 'inbound',
       remote: { host: '10.1.0.5', port: 40_000 },
-      openedMs: 0,
     }
     addresses.follow({
       connections: () => [connection],

@@ -205,7 +205,7 @@ describe('registry control', () => {
 
   it('turns a refused connection into a hint for membership', () => {
     const { control, membership } = setUp()
-    const report = { peerId: alive.record.peerId, bytes: 0, firstByteMs: undefined, durationMs: 1 }
+    const report = { peerId: alive.record.peerId, bytes: 0, durationMs: 1 }
     control.transferred({ ...report, outcome: 'unreachable' })
     control.transferred({ ...report, outcome: 'stalled' })
     control.transferred({ ...report, outcome: 'cancelled' })
@@ -215,7 +215,7 @@ describe('registry control', () => {
   it('logs the name of a peer that sent corrupt data', () => {
     const { control, log } = setUp()
     const outcome = 'wrong-bytes'
-    control.transferred({ peerId: alive.record.peerId, outcome, bytes: 9, firstByteMs: 1, durationMs: 1 })
+    control.transferred({ peerId: alive.record.peerId, outcome, bytes: 9, durationMs: 1 })
     assert.ok(
       log.lines.some((line) => line.level === 'error' && JSON.stringify(line.fields).includes('node-a')),
     )
@@ -231,7 +231,7 @@ describe('registry control', () => {
   it('quarantines a peer only on evidence', () => {
     const { control, condemned } = setUp()
     const { peerId } = alive.record
-    const report = { peerId, bytes: 0, firstByteMs: undefined, durationMs: 1 }
+    const report = { peerId, bytes: 0, durationMs: 1 }
     control.transferred({ ...report, outcome: 'disputed' })
     control.transferred({ ...report, outcome: 'broken' })
     assert.deepEqual(condemned, [])

@@ -32,7 +32,7 @@ function setUp(members = [other, holder]) {
         .sort(),
     isFound: async () => (await selector.withoutAvoided(blob, foundIn('holders', blob, candidates()))).found,
     report: ({ record: { peerId } }: Member, outcome: TransferReport['outcome'] = 'refused', status = 404) =>
-      selector.finished({ peerId, blob, outcome, status, bytes: 0, firstByteMs: undefined, durationMs: 1 }),
+      selector.finished({ peerId, blob, outcome, status, bytes: 0, durationMs: 1 }),
   }
 }
 

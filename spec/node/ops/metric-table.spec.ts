@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { formerMetrics, metricTable } from '../../../lib/node/ops/metric-table.ts'
+import { metricTable } from '../../../lib/node/ops/metric-table.ts'
 import { metricCalls, metricNames } from './metric-calls.ts'
 
 const calls = metricCalls()
 const table = new Map(Object.entries(metricTable))
+
+/** Obsolete metrics that stay registered until 1.0 so that existing dashboards keep working. */
+const formerMetrics = ['starling_catalog_held_total', 'starling_integrity_round_started_seconds']
 
 describe('the table of metrics', () => {
   it('is checked against a non-trivial number of call sites', () => assert(calls.length > 20))

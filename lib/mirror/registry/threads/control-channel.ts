@@ -275,7 +275,7 @@ export function serveControl(
     Atomics.store(stall, 0, 0)
     for (const [peerId, count] of running) {
       for (let index = 0; index < count; index++) {
-        control.transferred({ peerId, outcome: 'cancelled', bytes: 0, firstByteMs: undefined, durationMs: 0 })
+        control.transferred({ peerId, outcome: 'cancelled', bytes: 0, durationMs: 0 })
       }
     }
     running.clear()

@@ -130,11 +130,7 @@ export class RecentBytes {
     return async (timeoutMs) => Atomics.waitAsync(this.#signals, signalOf(digest), seen, timeoutMs).value
   }
 
-  find(digest: Digest): RecentBytesView | undefined {
-    return this.#find(digestWordsOf(digest))
-  }
-
-  /** Like `find`, but parses the digest only once for repeated calls. */
+  /** Returns a function that looks up the blob's recent bytes. The digest is parsed only once. */
   finder(digest: Digest): () => RecentBytesView | undefined {
     const words = digestWordsOf(digest)
     return () => this.#find(words)

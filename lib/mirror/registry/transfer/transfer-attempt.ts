@@ -23,7 +23,6 @@ export class TransferAttempt {
   readonly #blob: BlobName | undefined
   readonly #now: () => number
   readonly #startedMs: number
-  #firstByteMs: number | undefined
   #bytes = 0
   #outcome: TransferReport['outcome'] | undefined
   #reason = ''
@@ -38,7 +37,6 @@ export class TransferAttempt {
   }
 
   received(bytes: number): void {
-    this.#firstByteMs ??= this.#now() - this.#startedMs
     this.#bytes += bytes
   }
 
@@ -58,7 +56,6 @@ export class TransferAttempt {
       ...(this.#blob && { blob: this.#blob }),
       outcome,
       bytes: this.#bytes,
-      firstByteMs: this.#firstByteMs,
       durationMs: this.#now() - this.#startedMs,
       ...(this.rest === undefined ? {} : { rest: this.rest() }),
       ...(isLost ? { reason } : {}),

@@ -126,7 +126,6 @@ export class FakeHost {
           peerId,
           direction: 'outbound',
           remote: undefined,
-          openedMs: 0,
         })),
       onConnection: (listener) => {
         this.watchers.add(listener)

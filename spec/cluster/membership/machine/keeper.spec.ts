@@ -11,13 +11,13 @@ import { makeSigned } from './fixtures.ts'
 /** Twenty live members, with dials that the test completes. */
 function play() {
   const world = { nowMs: 0, dials: [] as { succeed: () => void; fail: () => void }[] }
-  const open: { peerId: PeerId; direction: 'outbound'; remote: undefined; openedMs: number }[] = []
+  const open: { peerId: PeerId; direction: 'outbound'; remote: undefined }[] = []
   const connector = {
     connections: () => open,
     connectPeer: (peerId: PeerId) => {
       const { promise, resolve, reject } = Promise.withResolvers<void>()
       const succeed = () => {
-        open.push({ peerId, direction: 'outbound', remote: undefined, openedMs: world.nowMs })
+        open.push({ peerId, direction: 'outbound', remote: undefined })
         resolve()
       }
       world.dials.push({ succeed, fail: () => reject(new Error('not done in time')) })

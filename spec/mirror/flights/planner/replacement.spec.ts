@@ -43,7 +43,7 @@ test('a new steward is not blamed for the attempts that its predecessor has igno
 
 test('the stand-in of a steward that has refused a connection appoints a leader without the full timeout', () => {
   const sources = testSelector()
-  sources.finished({ peerId: first, outcome: 'unreachable', bytes: 0, firstByteMs: undefined, durationMs: 1 })
+  sources.finished({ peerId: first, outcome: 'unreachable', bytes: 0, durationMs: 1 })
   const own = claimant(false, sources)
   own.step(want(1), 0)
   wakeUntil(own, 2 * settings.claimIntervalMs)

@@ -59,7 +59,7 @@ test('a claim also goes to the stand-in after one timeout of the steward, but no
     let nowMs = 0
     const selector = testSelector({ clock: { monotonicMs: () => nowMs, wallMs: () => nowMs } })
     nowMs += durationMs
-    selector.finished({ peerId: first, outcome: 'unreachable', bytes: 0, firstByteMs: undefined, durationMs })
+    selector.finished({ peerId: first, outcome: 'unreachable', bytes: 0, durationMs })
     assert.deepEqual(sent(claimant(false, selector).step(want(1), nowMs), 'claim'), stewards)
   }
 })

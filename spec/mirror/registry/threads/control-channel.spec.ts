@@ -166,7 +166,7 @@ test('forwards reports, and drops and counts request reports when the queue is f
 test("reports a worker's open transfers as cancelled when its channel closes", async () => {
   const control = new SpecControl()
   const pair = channel(control)
-  const ended: TransferReport = { peerId, outcome: 'complete', bytes: 1, firstByteMs: 1, durationMs: 1 }
+  const ended: TransferReport = { peerId, outcome: 'complete', bytes: 1, durationMs: 1 }
   for (let index = 0; index < 3; index++) pair.client.transferStarted(peerId)
   pair.client.transferred(ended)
   await eventually(() => control.transfers.length === 1)

@@ -15,7 +15,7 @@ const other = digestOf(Buffer.from('b'))
 
 function readAll(passing: RecentBytes, offset: number, length = ringBytes): Buffer {
   const target = Buffer.alloc(length)
-  return target.subarray(0, passing.find(digest)?.read(target, offset) ?? 0)
+  return target.subarray(0, passing.finder(digest)()?.read(target, offset) ?? 0)
 }
 
 test('retains exactly the most recent bytes for any chunking', async () => {
@@ -26,7 +26,7 @@ test('retains exactly the most recent bytes for any chunking', async () => {
       const writer = passing.open(digest, start, 100_000)
       const all = Buffer.concat([Buffer.alloc(start), ...parts])
       for (const part of parts) writer?.write(part)
-      const view = passing.find(digest)
+      const view = passing.finder(digest)()
       assert.ok(view)
       assert.equal(view.end, all.length)
       assert.equal(view.floor, Math.max(start, all.length - ringBytes))
@@ -44,12 +44,12 @@ test('another thread can read a body until its writer discards it', () => {
   const writer = writing.open(digest, 0, 700)
   writer?.write(bytes)
   assert.deepEqual(readAll(reading, 0), bytes)
-  assert.equal(reading.find(digest)?.sizeBytes, 700)
-  assert.equal(reading.find(other), undefined)
+  assert.equal(reading.finder(digest)()?.sizeBytes, 700)
+  assert.equal(reading.finder(other)(), undefined)
   assert.equal(reading.open(digest, 0, 700), undefined, 'it passes already')
-  const view = reading.find(digest)
+  const view = reading.finder(digest)()
   writer?.close(false)
-  assert.equal(reading.find(digest), undefined)
+  assert.equal(reading.finder(digest)(), undefined)
   assert.equal(view?.read(Buffer.alloc(10), 0), 0)
 })
 
@@ -59,11 +59,11 @@ test('keeps a complete body until its ring is reused, and then invalidates its v
   writer?.write(randomBytes(100))
   assert.equal(passing.open(other, 0, 100), undefined, 'the only ring is in use')
   writer?.close(true)
-  const view = passing.find(digest)
+  const view = passing.finder(digest)()
   assert.equal(view?.open, false)
   assert.equal(view?.read(Buffer.alloc(100), 0), 100)
   passing.open(other, 0, 100)?.write(randomBytes(100))
-  assert.equal(passing.find(digest), undefined)
+  assert.equal(passing.finder(digest)(), undefined)
   assert.equal(view?.read(Buffer.alloc(100), 0), 0)
 })
 
@@ -73,8 +73,8 @@ test('frees only the rings of a crashed thread when its replacement starts', () 
   const kept = new RecentBytes(memory, 1).open(other, 0, 100)
   assert.ok(kept)
   const successor = new RecentBytes(memory, 0)
-  assert.equal(successor.find(digest), undefined)
-  assert.equal(successor.find(other)?.open, true)
+  assert.equal(successor.finder(digest)(), undefined)
+  assert.equal(successor.finder(other)()?.open, true)
 })
 
 test('counts finished bodies, and returns no count while one is in transit', () => {

@@ -29,7 +29,7 @@ function copyingNode() {
     state.nowMs += durationMs
     const rest = { digest, ...request.measure(durationMs, times) }
     const outcome = bytes > 0 ? 'complete' : 'busy'
-    selector.finished({ peerId: idOf(name), outcome, bytes, firstByteMs: latencyMs, durationMs, rest })
+    selector.finished({ peerId: idOf(name), outcome, bytes, durationMs, rest })
   }
   read('wan', 10, 840)
   const first = () =>

@@ -291,7 +291,7 @@ export function pullingNode(options: NodeOptions = {}) {
     const afterMs = state.nowMs - startedMs
     const outcome = result === 'stayed' ? 'complete' : 'slow'
     for (const { offset } of requests)
-      control.transferred({ peerId, outcome, bytes: offset, firstByteMs: 1, durationMs: afterMs })
+      control.transferred({ peerId, outcome, bytes: offset, durationMs: afterMs })
     return { result, afterMs }
   }
 
@@ -334,7 +334,6 @@ export function pullingNode(options: NodeOptions = {}) {
           outcome,
           durationMs,
           bytes: 0,
-          firstByteMs: undefined,
           ...more,
         })
     },

@@ -59,7 +59,7 @@ async function congestedPull(isGrantLate = true) {
     complete(layer: string) {
       const bytes = sizeBytes - (offsets.get(layer) ?? 0)
       const rest = { digest: fakeDigest(layer), bytes, waitedMs: 100, isParent: false, load }
-      const timing = { durationMs: 900, firstByteMs: 1 }
+      const timing = { durationMs: 900 }
       selector.finished({ peerId, outcome: 'complete', bytes: sizeBytes, ...timing, rest })
     },
   }
