@@ -1,4 +1,5 @@
 import { constants } from 'node:crypto'
+import { once } from 'node:events'
 import { createServer, type Server, type ServerOptions } from 'node:https'
 import { type ConnectionBounds, unauthenticatedLimits } from '../../base/core/connection-limits.ts'
 import type { KeyPair } from '../../base/core/credentials.ts'
@@ -153,13 +154,12 @@ export function createSupervisorServer(options: SupervisorServerOptions): Superv
 
 async function listenOn(server: Server, endpoint: Endpoint, all: readonly Endpoint[]): Promise<void> {
   const ipv6Only = needsIpv6Only(endpoint, all)
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ host: endpoint.host, port: endpoint.port, backlog: 511, ipv6Only }, () => {
-      server.off('error', reject)
-      resolve()
-    })
-  }).catch((cause: unknown) => {
+  try {
+    await once(
+      server.listen({ host: endpoint.host, port: endpoint.port, backlog: 511, ipv6Only }),
+      'listening',
+    )
+  } catch (cause) {
     const where = formatEndpoint(endpoint)
     const code = systemErrorCode(cause)
     if (code === 'EADDRINUSE') {
@@ -171,5 +171,5 @@ async function listenOn(server: Server, endpoint: Endpoint, all: readonly Endpoi
       hint: 'set supervisor.listen to an address of this machine',
       cause,
     })
-  })
+  }
 }

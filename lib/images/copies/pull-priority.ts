@@ -92,13 +92,11 @@ export async function runBetweenPulls(
   for (let aborts = 0; ; await delay(backoffMs(aborts++, afterAbort), undefined, { signal })) {
     await pauseWhile(isPulling, signal)
     const pull = new AbortController()
-    const watch = setInterval(() => isPulling() && pull.abort(), pollMs)
+    using _watch = setInterval(() => isPulling() && pull.abort(), pollMs)
     try {
       return await work(AbortSignal.any([signal, pull.signal]))
     } catch (error) {
       if (!pull.signal.aborted) throw error
-    } finally {
-      clearInterval(watch)
     }
   }
 }

@@ -100,13 +100,12 @@ function findPairs(state: ReplicaState, repository: string, tag: string): TagLoo
   return { state: 'disputed', sides }
 }
 
+const isLiveTag = (state: ReplicaState, repository: string, tag: string) =>
+  findTag(state, repository, tag).state !== 'unknown'
+
 /** The tags of a repository that some live node announces, sorted. */
 export function liveTags(state: ReplicaState, repository: string): string[] {
-  const tags: string[] = []
-  for (const tag of state.tags.tagsOf(repository)) {
-    if (findTag(state, repository, tag).state !== 'unknown') tags.push(tag)
-  }
-  return tags.sort()
+  return [...state.tags.tagsOf(repository)].filter((tag) => isLiveTag(state, repository, tag)).sort()
 }
 
 /** The names of a repository that some live node announces. */
@@ -118,10 +117,7 @@ export function liveNames({ tags, origins }: ReplicaState, repository: string): 
 }
 
 export function hasLiveTag(state: ReplicaState, repository: string): boolean {
-  for (const tag of state.tags.tagsOf(repository)) {
-    if (findTag(state, repository, tag).state !== 'unknown') return true
-  }
-  return false
+  return Iterator.from(state.tags.tagsOf(repository)).some((tag) => isLiveTag(state, repository, tag))
 }
 
 /** The repositories with a tag that some live node announces, sorted. */
