@@ -55,8 +55,8 @@ export interface Activity extends ClusterWatch {
   readonly events: EventLog
   /** The pulls that wait for their registry. */
   waiting(): WaitingPull[]
-  /** Recognizes the failed pulls that are downloading or waiting again. */
-  readonly isRetrying: IsRetrying
+  /** Recognizes the failed pulls that are downloading or waiting again. Use it for one report, because it caches the waiting pulls. */
+  retryCheck(waits?: readonly WaitingPull[]): IsRetrying
   /** Counts traffic that no request of a pull shows. */
   count(kind: TrafficKind, bytes: number): void
 }
@@ -171,9 +171,13 @@ export function createActivity(options: ActivityOptions): Activity {
     events,
     count,
     waiting,
-    isRetrying: (name, failedMs) =>
-      hasResumed(pullLog.pulls(), name, failedMs) ||
-      waiting().some(({ image, sinceMs }) => sinceMs > failedMs && image === imageName(name, name.reference)),
+    retryCheck: (waits) => (name, failedMs) => {
+      if (hasResumed(pullLog.pulls(), name, failedMs)) return true
+      waits ??= waiting()
+      return waits.some(
+        ({ image, sinceMs }) => sinceMs > failedMs && image === imageName(name, name.reference),
+      )
+    },
     observer: {
       requested(report) {
         pullLog.requested(report)

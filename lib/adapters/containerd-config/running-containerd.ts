@@ -1,4 +1,5 @@
 import type { NodeConfig } from '../../base/core/config.ts'
+import { hasChange } from '../../base/core/versions.ts'
 import { type HostsSupport, hostsSupportOf } from '../hosts-toml/hosts-support.ts'
 import { ignoresEmptyServer } from '../hosts-toml/k3s-rules.ts'
 import { ContainerdClient } from '../stores/containerd/client.ts'
@@ -22,8 +23,7 @@ export const defaultDropInDir = '/etc/containerd/conf.d'
 
 /** From 2.2, containerd prints this import as its default. But only 2.3.9, 2.4.4 and their successors load it. */
 export function dropInDirOf([major, minor]: ContainerdVersion, patch = 0): string | undefined {
-  const firstPatch = major > 2 || minor > 4 ? 0 : { 3: 9, 4: 4 }[minor]
-  return major >= 2 && firstPatch !== undefined && patch >= firstPatch ? defaultDropInDir : undefined
+  return hasChange([major, minor, patch], [2, 4, 4], [2, 3, 9]) ? defaultDropInDir : undefined
 }
 
 /** Parses `v2.1.9+unknown` as [2, 1]. Undefined if the text contains no version. */
@@ -49,28 +49,24 @@ export async function askHostsSupport({
  */
 export async function askContainerd(socket: string): Promise<RunningContainerd> {
   await probeSocket(socket)
-  const client = new ContainerdClient(socket)
-  try {
-    const text = await probeVersion(client, socket)
-    const version = parseContainerdVersion(text)
-    const patch = /\d+\.\d+\.(\d+)/.exec(text)?.[1]
-    const plugins = await client.plugins('io.containerd.cri.v1', 'io.containerd.grpc.v1')
-    const ours = [criPlugins.images, criPlugins.old].flatMap(
-      (name) => plugins.find(({ type, id }) => `${type}.${id}` === name) ?? [],
-    )
-    const criProblem = ours.map(({ initErr }) => initErr?.message ?? '').find((message) => message !== '')
-    const dropInDir = version && dropInDirOf(version, Number(patch ?? 0))
-    const discards = ours[0]?.exports.DiscardUnpackedLayers
-    // A binary without a version is a custom build, and probably recent.
-    return {
-      version: version ?? [2, 0],
-      patch: patch === undefined ? undefined : Number(patch),
-      criProblem,
-      ...(dropInDir && { dropInDir }),
-      ...(ignoresEmptyServer(text) && { ignoresEmptyServer: true }),
-      ...(discards !== undefined && { discardsLayers: discards === 'true' }),
-    }
-  } finally {
-    client.close()
+  using client = new ContainerdClient(socket)
+  const text = await probeVersion(client, socket)
+  const version = parseContainerdVersion(text)
+  const patch = /\d+\.\d+\.(\d+)/.exec(text)?.[1]
+  const plugins = await client.plugins('io.containerd.cri.v1', 'io.containerd.grpc.v1')
+  const ours = [criPlugins.images, criPlugins.old].flatMap(
+    (name) => plugins.find(({ type, id }) => `${type}.${id}` === name) ?? [],
+  )
+  const criProblem = ours.map(({ initErr }) => initErr?.message ?? '').find((message) => message !== '')
+  const dropInDir = version && dropInDirOf(version, Number(patch ?? 0))
+  const discards = ours[0]?.exports.DiscardUnpackedLayers
+  // A binary without a version is a custom build, and probably recent.
+  return {
+    version: version ?? [2, 0],
+    patch: patch === undefined ? undefined : Number(patch),
+    criProblem,
+    ...(dropInDir && { dropInDir }),
+    ...(ignoresEmptyServer(text) && { ignoresEmptyServer: true }),
+    ...(discards !== undefined && { discardsLayers: discards === 'true' }),
   }
 }

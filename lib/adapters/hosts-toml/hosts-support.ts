@@ -1,3 +1,5 @@
+import { hasChange } from '../../base/core/versions.ts'
+
 /** The features of hosts.toml that only some versions of containerd have. The others ignore a file that uses one. */
 export interface HostsSupport {
   /** The capability `referrers`. */
@@ -10,7 +12,7 @@ export interface HostsSupport {
 
 export function hostsSupportOf(major: number, minor: number, patch = 0): HostsSupport {
   return {
-    referrers: major > 2 || (major === 2 && minor >= 2),
-    serverOnly: major > 1 || (major === 1 && minor === 7 && patch >= 32),
+    referrers: hasChange([major, minor, patch], [2, 2, 0]),
+    serverOnly: hasChange([major, minor, patch], [2, 0, 0], [1, 7, 32]),
   }
 }

@@ -9,6 +9,7 @@ import {
   tryParseReference,
 } from '../../base/core/reference.ts'
 import type { ContainerdClient } from '../stores/containerd/client.ts'
+import { podImages, sandboxName } from '../stores/containerd/pod-images.ts'
 import type { PodName } from '../stores/containerd/pod-pins.ts'
 import { criNamespace } from '../stores/containerd/timed-pins.ts'
 
@@ -33,27 +34,17 @@ export function criName(reference: Reference): string {
  */
 export async function readStartupImages(client: ContainerdClient, pod: PodName): Promise<StartupImages> {
   const records = await client.images(criNamespace)
-  const containers = await client.criContainers({
-    'io.kubernetes.pod.namespace': pod.namespace,
-    'io.kubernetes.pod.name': pod.name,
-  })
+  const images = await podImages(client, pod.namespace, pod.name)
   const namesOf = (digest: string | undefined) =>
     records.flatMap(({ name, target }) => (target?.digest === digest && parseStoredName(name)) || [])
-  const references = new Map<string, readonly Reference[]>([['POD', []]])
+  const references = new Map<string, readonly Reference[]>([[sandboxName, []]])
 
   // The kubelet may delete a finished init container, which leaves only its pin.
   for (const { labels, target } of records) {
     const [owner, container] = labels[imageLabels.podPin]?.split('/') ?? []
     if (owner === pod.name && container) references.set(container, namesOf(target?.digest))
   }
-  const byAttempt = containers.toSorted((a, b) => (a.metadata?.attempt ?? 0) - (b.metadata?.attempt ?? 0))
-  for (const { metadata, image } of byAttempt) {
-    if (metadata && image)
-      references.set(metadata.name, await referencesOf(client, image.userSpecifiedImage || image.image))
-  }
-  const last = byAttempt.at(-1)
-  const sandbox = last && (await client.criSandboxImage(last.podSandboxId))
-  if (sandbox !== undefined) references.set('POD', await referencesOf(client, sandbox))
+  for (const [container, image] of images) references.set(container, await referencesOf(client, image))
 
   const runtimes = records.filter(
     ({ name, labels }) => rke2Runtime.name.test(name) && labels[rke2Runtime.pin],

@@ -3,8 +3,8 @@
 import type { BlobName } from '../../base/core/lookup.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import type { AnonymousSession } from './anonymous-session.ts'
-import { requestBlob } from './blob-request.ts'
-import { isServedOrWithheld, mayServeContainerd, tryInOrder } from './host-response.ts'
+import { requestAtHosts } from './blob-request.ts'
+import { isServedOrWithheld, mayServeContainerd } from './host-response.ts'
 
 export interface BlobAccess {
   /**
@@ -24,16 +24,11 @@ export async function blobAccess(
   ignoresPause: boolean,
 ): Promise<BlobAccess> {
   let startedMs = performance.now()
-  const request = (host: UpstreamHost) =>
-    requestBlob(session, host, blob, {
-      ignoresPause,
-      // After the mirror has resolved a name, containerd has no token yet.
-      needsNewToken: true,
-      onRequest: () => {
-        startedMs = performance.now()
-      },
-    })
-  const last = (await tryInOrder(hosts, request, isServedOrWithheld).catch(() => [])).at(-1)
+  const onRequest = () => {
+    startedMs = performance.now()
+  }
+  const responses = await requestAtHosts(session, hosts, blob, { ignoresPause, onRequest }).catch(() => [])
+  const last = responses.at(-1)
   const durationMs = performance.now() - startedMs
   if (last?.status === 200) return { access: 'serves', durationMs }
   const isDenied = last !== undefined && (isServedOrWithheld(last) || mayServeContainerd(last))

@@ -5,7 +5,13 @@ import type { Digest } from '../../base/core/digest.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { type AnonymousRequest, type AnonymousSession, contentUrl } from './anonymous-session.ts'
 import type { BodyConsumer } from './connections.ts'
-import { errorResponse, type HostResponse, noResponse } from './host-response.ts'
+import {
+  errorResponse,
+  type HostResponse,
+  isServedOrWithheld,
+  noResponse,
+  tryInOrder,
+} from './host-response.ts'
 import type { LimitedRequest } from './rate-limits.ts'
 import type { UpstreamEvents } from './upstream-events.ts'
 
@@ -37,6 +43,18 @@ export function requestBlob(
     send: () => sendRequest(session, host, blob, options),
     repeat: () => sendRequest(session, host, blob, { needsNewToken: true }),
   })
+}
+
+/** Requests a blob from each host in turn, until one serves or withholds it. */
+export function requestAtHosts(
+  session: AnonymousSession,
+  hosts: readonly UpstreamHost[],
+  blob: RequestedBlob,
+  options: BlobRequestOptions = {},
+): Promise<HostResponse[]> {
+  // After the mirror has resolved a name, containerd has no token yet.
+  const send = (host: UpstreamHost) => requestBlob(session, host, blob, { ...options, needsNewToken: true })
+  return tryInOrder(hosts, send, isServedOrWithheld)
 }
 
 async function sendRequest(

@@ -10,7 +10,14 @@ import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { systemClock } from '../../base/system/clock.ts'
 import { AnonymousSession } from './anonymous-session.ts'
 import { type BlobAccess, blobAccess } from './availability.ts'
-import { type BlobSample, lendBody, measureBody, requestBlob, type SampleLimits } from './blob-request.ts'
+import {
+  type BlobSample,
+  lendBody,
+  measureBody,
+  requestAtHosts,
+  requestBlob,
+  type SampleLimits,
+} from './blob-request.ts'
 import { classify } from './classify.ts'
 import type { BodyConsumer } from './connections.ts'
 import type { SilenceTiming } from './endpoint-state.ts'
@@ -173,11 +180,9 @@ export class RegistryClient implements Disposable {
     void this.limits.recheck(registry)
     const download = { repository, reference, method: 'GET', isBackground: true } as const
     const hosts = (await this.hostsOf(registry, reference).catch(() => undefined)) ?? []
-    const requestLayer = (host: UpstreamHost) =>
-      requestBlob(this.#session, host, part, { needsNewToken: true })
     const requests = part.isManifest
       ? this.#resolve(registry, hosts, download)
-      : tryInOrder(hosts, requestLayer, isServedOrWithheld)
+      : requestAtHosts(this.#session, hosts, part)
     const responses = await requests.catch(() => [])
     const [found, diversion] = [classify(responses), diversionIn(responses)]
     const isOutage = responses.length > 0 && found.outcome === 'outage' && found.cause !== 'rate-limit'

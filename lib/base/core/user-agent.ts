@@ -1,3 +1,5 @@
+import { type ContainerdRelease, hasChange } from './versions.ts'
+
 /**
  * Whether the client is containerd 2.1 or later. Those versions honour `dial_timeout`, queue each request for a
  * download slot, and can fetch one blob as parallel ranges.
@@ -21,16 +23,17 @@ export function isContainerd2OrLater(userAgent: string | undefined): boolean {
 
 /** Whether the client restricts the address classes of redirects. The series 2.1 and 2.2 ended before that policy. */
 export function hasDestinationPolicy(userAgent: string | undefined): boolean {
-  const isIn = (minor: number, patch: number) =>
-    isAtLeast(userAgent, [2, minor, patch]) && !isAtLeast(userAgent, [2, minor + 1, 0])
-  return isIn(0, 15) || isIn(3, 9) || isAtLeast(userAgent, [2, 4, 4])
+  return isAtLeast(userAgent, [2, 4, 4], [2, 3, 9], [2, 0, 15])
 }
 
-function isAtLeast(userAgent: string | undefined, version: readonly [number, number, number]): boolean {
+function isAtLeast(
+  userAgent: string | undefined,
+  since: ContainerdRelease,
+  ...backports: ContainerdRelease[]
+): boolean {
   const match = /^containerd\/v?(\d{1,4})\.(\d{1,4})\b(?:\.(\d{1,4}))?/.exec(userAgent ?? '')
   if (match === null) return false
-  const differences = version.map((part, index) => Number(match[index + 1] ?? 0) - part)
-  return (differences.find((difference) => difference !== 0) ?? 0) >= 0
+  return hasChange([Number(match[1]), Number(match[2]), Number(match[3] ?? 0)], since, ...backports)
 }
 
 export function isContainerd(userAgent: string | undefined): boolean {

@@ -6,3 +6,19 @@ export function isOlder(version: string, other: string): boolean {
   const sortable = (text: string) => (text.includes('-') ? text.replace('-', 'a') : `${text}b`)
   return sortable(version).localeCompare(sortable(other), 'en', { numeric: true }) < 0
 }
+
+export type ContainerdRelease = readonly [major: number, minor: number, patch: number]
+
+/**
+ * Whether a version of containerd includes a change.
+ * @param since the release from which all later ones include it
+ * @param backports the first release with it in each older series
+ */
+export function hasChange(
+  [major, minor, patch]: ContainerdRelease,
+  since: ContainerdRelease,
+  ...backports: ContainerdRelease[]
+): boolean {
+  if ((major - since[0] || minor - since[1] || patch - since[2]) >= 0) return true
+  return backports.some((first) => major === first[0] && minor === first[1] && patch >= first[2])
+}

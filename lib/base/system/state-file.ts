@@ -70,3 +70,20 @@ export class StateFile<T> {
     }
   }
 }
+
+/** Encodes a list as the field `key` of a JSON document with the version 1. */
+export function jsonList<T>(
+  key: string,
+  isEntry: (value: unknown) => value is T,
+  maxEntries = Number.POSITIVE_INFINITY,
+) {
+  return {
+    encode: (list: readonly T[]) => `${JSON.stringify({ version: 1, [key]: list })}\n`,
+    decode(bytes: Buffer): readonly T[] {
+      const { version, [key]: list } = JSON.parse(bytes.toString('utf8'))
+      if (version !== 1 || !Array.isArray(list) || list.length > maxEntries || !list.every(isEntry))
+        throw new Error('the file is malformed or has an unknown version')
+      return list
+    },
+  }
+}

@@ -5,7 +5,7 @@ import { createPrivateKey, randomBytes, type X509Certificate } from 'node:crypto
 import { canonicalIp } from '../../base/config/ip.ts'
 import { type BootKeyKind, bootCommonNames, bootFileNames } from '../../base/core/boot-entry.ts'
 import type { KeyPair } from '../../base/core/credentials.ts'
-import { extensionsOf, isIssuedBy, isNamedBy, readCertificates } from './certificate-chain.ts'
+import { certificatesIn, extensionsOf, isIssuedBy, isNamedBy } from './certificate-chain.ts'
 import { issueClientCertificate, issueServingCertificate, makeRoot, type Validity } from './certificates.ts'
 import { authorityDays } from './init.ts'
 import { backdateMs } from './revocation-list.ts'
@@ -126,14 +126,6 @@ function usablePair(data: BootData, name: string, nowMs: number): UsablePair | u
       : undefined
   } catch {
     return undefined
-  }
-}
-
-function certificatesIn(pem = ''): X509Certificate[] {
-  try {
-    return readCertificates(pem)
-  } catch {
-    return []
   }
 }
 

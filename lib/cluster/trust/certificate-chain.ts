@@ -29,6 +29,15 @@ export function readCertificates(pem: string): X509Certificate[] {
   return blocks.map((block) => readCertificate(block))
 }
 
+/** Like `readCertificates`, but empty if the text is invalid. */
+export function certificatesIn(pem = ''): X509Certificate[] {
+  try {
+    return readCertificates(pem)
+  } catch {
+    return []
+  }
+}
+
 /**
  * Parses a PEM or DER certificate eagerly, so that later access to its key, dates and extensions cannot throw.
  * @throws Error if the certificate is malformed

@@ -1,5 +1,4 @@
-import type { X509Certificate } from 'node:crypto'
-import { isIssuedBy, isSelfSigned, readCertificates } from './certificate-chain.ts'
+import { certificatesIn, isIssuedBy, isSelfSigned } from './certificate-chain.ts'
 import { rootHashOf } from './join-token.ts'
 
 /**
@@ -30,12 +29,4 @@ export function rootsOf(bundlePem: string): readonly { readonly pem: string; rea
   return certificatesIn(bundlePem)
     .filter((certificate) => certificate.ca && isSelfSigned(certificate))
     .map((certificate) => ({ pem: certificate.toString(), hash: rootHashOf(certificate.raw) }))
-}
-
-function certificatesIn(bundlePem: string): readonly X509Certificate[] {
-  try {
-    return readCertificates(bundlePem)
-  } catch {
-    return []
-  }
 }

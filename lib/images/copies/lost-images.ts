@@ -7,7 +7,7 @@ import { isObject } from '../../base/core/is-object.ts'
 import { type LossCause, lossCauses } from '../../base/core/kept-image.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import type { Reference } from '../../base/core/reference.ts'
-import { StateFile } from '../../base/system/state-file.ts'
+import { jsonList, StateFile } from '../../base/system/state-file.ts'
 
 export const maxLosses = 100
 
@@ -26,13 +26,7 @@ export function lossesFile(dataDir: string, log: Pick<Logger, 'warn'>): StateFil
   const format = {
     what: 'lost images',
     maxSizeBytes: maxLosses * 2048,
-    encode: (losses: readonly Loss[]) => `${JSON.stringify({ version: 1, losses })}\n`,
-    decode(bytes: Buffer): readonly Loss[] {
-      const { version, losses } = JSON.parse(bytes.toString('utf8'))
-      if (version !== 1 || !Array.isArray(losses) || !losses.every(isLoss))
-        throw new Error('the file is malformed or has an unknown version')
-      return losses
-    },
+    ...jsonList('losses', isLoss),
   }
   return new StateFile(join(dataDir, 'lost-images'), format, log)
 }

@@ -143,7 +143,7 @@ function networkProblems(
   if (config.trustKubelet !== undefined) problems.push(...sharedKeyProblems(members, config.node.name))
   problems.push(...silenceProblems(silenceOf(sources), network.membership))
   add('TAG_DISPUTED', ...disputeLines(network, settings.current()))
-  problems.push(...network.tags.failures.problems(sources.activity.isRetrying), ...network.tags.problems())
+  problems.push(...network.tags.failures.problems(sources.activity.retryCheck()), ...network.tags.problems())
   add('CATALOG_LARGE', catalogSizeLine(network.catalog.summaries(), usableMemoryBytes()))
   const leftOut = network.catalog.leftOut()
   if (leftOut.length > 0) {

@@ -29,7 +29,8 @@ export function upstreamViews({
         return { ...view, reason, failsForContainerd: true }
       return { ...view, reason, ...(reason !== view.reason && { mayNeedProxy: true }) }
     })
-  const waiting = Map.groupBy(activity.waiting(), ({ registry }) => registry)
+  const waits = activity.waiting()
+  const waiting = Map.groupBy(waits, ({ registry }) => registry)
   const held = network?.catalog.summaries().flatMap(({ registry, digests }) => (digests > 0 ? registry : []))
   const others = [...new Set([...(held ?? []), ...waiting.keys()])]
     .filter((registry) => !known.some((one) => one.registry === registry))
@@ -37,7 +38,7 @@ export function upstreamViews({
   return [...known, ...others].map((view) => ({
     ...view,
     ...stallOf(view, waiting.get(view.registry) ?? []),
-    failingPulls: failures?.namesIn(view.registry, activity.isRetrying) ?? [],
+    failingPulls: failures?.namesIn(view.registry, activity.retryCheck(waits)) ?? [],
   }))
 }
 

@@ -6,14 +6,13 @@
 import { isDigest } from '../../../base/core/digest.ts'
 import { imageLabels } from '../../../base/core/image-labels.ts'
 import type { ContainerdClient } from './client.ts'
-import type { CriContainerMessage, ImageMessage } from './protocol.ts'
+import { podImages } from './pod-images.ts'
+import type { ImageMessage } from './protocol.ts'
 import { createName, deleteName, labelName } from './records.ts'
 import { criNamespace, savePins } from './timed-pins.ts'
 
 /** Deliberately not a valid reference, so that neither the kubelet nor the catalog lists it as a name. */
 const recordPrefix = 'starling-pod@'
-/** No container can have this name. */
-const sandboxName = 'POD'
 
 export interface PodName {
   readonly namespace: string
@@ -27,15 +26,12 @@ export interface PodName {
  * @throws StarlingError STORE_UNAVAILABLE
  */
 export async function pinPodImages(client: ContainerdClient, pod: PodName): Promise<string[]> {
-  const containers = await client.criContainers({
-    'io.kubernetes.pod.namespace': pod.namespace,
-    'io.kubernetes.pod.name': pod.name,
-  })
+  const images = await podImages(client, pod.namespace, pod.name)
   const pins = await listPins(client)
   const missing = new Set<string>()
   /** The name of each container's pin, by the pin's label. */
   const current = new Map<string, string>()
-  for (const [container, reference] of await imagesOf(client, containers)) {
+  for (const [container, reference] of images) {
     const target = await resolveTarget(client, reference)
     if (target == null) {
       missing.add(reference)
@@ -103,22 +99,6 @@ export async function pinningPods(client: ContainerdClient): Promise<PodName[]> 
     const [namespace, name] = [labels[imageLabels.podPinNamespace], labels[imageLabels.podPin]?.split('/')[0]]
     return namespace && name ? { namespace, name } : []
   })
-}
-
-/** Maps each container to the image in the pod's specification. Before containerd 2.0, CRI reports only the image's ID. */
-async function imagesOf(
-  client: ContainerdClient,
-  containers: readonly CriContainerMessage[],
-): Promise<Map<string, string>> {
-  const images = new Map<string, string>()
-  const byAttempt = containers.toSorted((a, b) => (a.metadata?.attempt ?? 0) - (b.metadata?.attempt ?? 0))
-  for (const { metadata, image } of byAttempt)
-    if (metadata && image) images.set(metadata.name, image.userSpecifiedImage || image.image)
-  // Containerd does not pin a pause image that was imported.
-  const last = byAttempt.at(-1)
-  const pauseImage = last && (await client.criSandboxImage(last.podSandboxId))
-  if (pauseImage !== undefined) images.set(sandboxName, pauseImage)
-  return images
 }
 
 /** Resolves a reference as the kubelet does before it starts a container. */

@@ -5,6 +5,7 @@ import { type ServiceError, status } from '@grpc/grpc-js'
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../../base/core/errors.ts'
 import type { ImageTarget } from '../../../base/core/image-writer.ts'
+import { hasChange } from '../../../base/core/versions.ts'
 import {
   type ContainerdClient,
   callBounds,
@@ -49,7 +50,7 @@ const methods = {
  */
 export function unpackObstacle(version: string, snapshotter: string): string | undefined {
   const [major = 0, minor = 0, patch = 0] = /\d+\.\d+\.\d+/.exec(version)?.[0].split('.').map(Number) ?? []
-  if ((major - 1 || minor - 7 || patch - 17) < 0) return `containerd ${version} is older than 1.7.17`
+  if (!hasChange([major, minor, patch], [1, 7, 17])) return `containerd ${version} is older than 1.7.17`
   return snapshotter === 'overlayfs' || snapshotter === 'native'
     ? undefined
     : `the snapshotter ${snapshotter} is not supported`

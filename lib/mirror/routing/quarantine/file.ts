@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { isDigest } from '../../../base/core/digest.ts'
 import { isPeerId } from '../../../base/core/peer-id.ts'
 import type { Logger } from '../../../base/core/ports.ts'
-import { StateFile } from '../../../base/system/state-file.ts'
+import { jsonList, StateFile } from '../../../base/system/state-file.ts'
 import { evidences } from './evidence.ts'
 import { maxRecords, type QuarantineRecord } from './list.ts'
 
@@ -14,14 +14,7 @@ export function quarantineFile(dataDir: string, log: Logger): StateFile<readonly
   const format = {
     what: 'peers in quarantine',
     maxSizeBytes: maxFileSizeBytes,
-    encode: (peers: readonly QuarantineRecord[]) => `${JSON.stringify({ version: 1, peers })}\n`,
-    decode(bytes: Buffer): readonly QuarantineRecord[] {
-      const { version, peers } = JSON.parse(bytes.toString('utf8')) as Record<string, unknown>
-      if (version !== 1 || !Array.isArray(peers) || peers.length > maxRecords || !peers.every(isRecord)) {
-        throw new Error('the file is malformed or has an unknown version')
-      }
-      return peers
-    },
+    ...jsonList('peers', isRecord, maxRecords),
   }
   return new StateFile(join(dataDir, 'quarantine'), format, log)
 }

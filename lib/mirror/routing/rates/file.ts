@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { isObject } from '../../../base/core/is-object.ts'
 import { isPeerId } from '../../../base/core/peer-id.ts'
 import type { Logger } from '../../../base/core/ports.ts'
-import { StateFile } from '../../../base/system/state-file.ts'
+import { jsonList, StateFile } from '../../../base/system/state-file.ts'
 import { maxRegistries, maxSamples, type RateSample } from '../ranking/zone-rates.ts'
 
 /** A sample whose `endMs` is wall-clock time. */
@@ -13,13 +13,7 @@ export function ratesFile(dataDir: string, log: Logger): StateFile<readonly Save
   const format = {
     what: 'rates of registries',
     maxSizeBytes: 1024 * maxRegistries * maxSamples,
-    encode: (rates: readonly SavedRate[]) => `${JSON.stringify({ version: 1, rates })}\n`,
-    decode(bytes: Buffer): readonly SavedRate[] {
-      const { version, rates } = JSON.parse(bytes.toString('utf8')) as Record<string, unknown>
-      if (version !== 1 || !Array.isArray(rates) || !rates.every(isRate))
-        throw new Error('the file is malformed or has an unknown version')
-      return rates
-    },
+    ...jsonList('rates', isRate),
   }
   return new StateFile(join(dataDir, 'registry-rates'), format, log)
 }
