@@ -18,18 +18,19 @@ const kinds = [
 
 /**
  * @param failures that of the control, and then that of the node with Starling
- * @param hasEndedEarly the failure follows the resolution, so containerd reports only its first host's error
+ * @param hidesCause containerd may report only its first host's error, because the failure follows the resolution, or because no
+ *   second entry can name the cause
  */
 export function compareFailures(
   [control, own]: readonly Failure[],
-  hasEndedEarly: boolean,
+  hidesCause: boolean,
 ): Violation | undefined {
   if (control === undefined || own === undefined) return undefined
   const isCostly =
     own.logins > 3 * control.logins ||
     own.requests > 3 * control.requests ||
     own.probeRequests > 2 * control.requests
-  const isSame = hasEndedEarly || kinds.every((kind) => !kind.test(control.message) || kind.test(own.message))
+  const isSame = hidesCause || kinds.every((kind) => !kind.test(control.message) || kind.test(own.message))
   if (isCostly || !isSame) console.error({ control, own })
   return isCostly ? 'costly-failure' : isSame ? undefined : 'wrong-error'
 }

@@ -128,7 +128,8 @@ export class Pulls {
     this.detail = JSON.stringify({ ...observed, allowed, result }, (_, value) => value ?? 'failure')
     // A simulated containerd has no errors or costs of its own.
     const firstFailures = world.kubelet ? [] : [...controlFailures.slice(0, 1), ...failures.slice(0, 1)]
-    const violation = judge(pull, observed, result, facts) ?? compareFailures(firstFailures, hasEndedEarly)
+    const hidesCause = hasEndedEarly || world.layout?.hasSecondEntry === false
+    const violation = judge(pull, observed, result, facts) ?? compareFailures(firstFailures, hidesCause)
     facts.ended(pull)
     return { observed, result, violation }
   }

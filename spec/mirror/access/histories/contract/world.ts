@@ -22,6 +22,8 @@ export interface ContractWorld {
     hasCredentials: boolean,
     more?: Pick<Pull, 'isRevoked'> & { readonly onError?: (message: string) => void },
   ): Promise<string | undefined>
+  /** How the real nodes' `hosts.toml` is written. */
+  readonly layout?: { readonly hasSecondEntry: boolean }
   /** Only the simulation has pods. */
   readonly kubelet?: {
     /** Replaces the node's pods in the API server. */
