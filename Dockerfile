@@ -26,7 +26,7 @@ LABEL org.opencontainers.image.title="starling" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
 # In a container, Starling cannot see whether its host has a kubelet, so it must know that it runs in one.
-ENV NODE_ENV=production container=oci MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 MALLOC_MMAP_THRESHOLD_=65536 PATH=/opt/starling/bin:$PATH
+ENV NODE_ENV=production container=oci MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 PATH=/opt/starling/bin:$PATH
 COPY --from=build /src/dist /opt/starling
 COPY --from=build --chown=65532:65532 /empty /var/lib/starling
 COPY --from=build --chown=65532:65532 /empty /run/starling

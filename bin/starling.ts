@@ -1,4 +1,4 @@
-#!/usr/bin/env -S MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 MALLOC_MMAP_THRESHOLD_=65536 node --max-semi-space-size=2
+#!/usr/bin/env -S MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 node --max-semi-space-size=2
 // A systemd unit or an image starts this file without bin/starling. An older Node.js would fail only in the middle of a pull.
 if (Number.parseInt(process.versions.node, 10) < 26) {
   process.stderr.write(`starling: Node.js 26 or later is required, but this is ${process.versions.node}\n`)

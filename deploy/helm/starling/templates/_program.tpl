@@ -64,7 +64,6 @@ command: [node, --max-semi-space-size=2, /opt/starling/bin/starling.js]
 - {name: NODE_ENV, value: production}
 - {name: MALLOC_ARENA_MAX, value: "2"}
 - {name: MALLOC_TRIM_THRESHOLD_, value: "131072"}
-- {name: MALLOC_MMAP_THRESHOLD_, value: "65536"}
 - {name: PATH, value: "/opt/starling/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
 {{- end }}
 {{- end }}
