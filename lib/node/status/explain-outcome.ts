@@ -259,6 +259,13 @@ function contentPlan(facts: PullFacts): PullPlan {
     if (reference === undefined) return { outcome: 'cluster', verdict: found.verdict }
     return fromRegistry('no node serves the image under this name')
   }
+  // The parts of a pull end at an index that has no valid entry for this node.
+  if (content.at(-1)?.kind === 'index')
+    return {
+      outcome: 'fails',
+      verdict: "a pull of this build fails here, because its index has no image for this node's platform",
+      fix: 'push a build for this platform, or run the pod on another node',
+    }
   const remote = content.filter(({ here }) => !here)
   const lacking = remote.filter(({ holdersCount }) => holdersCount === 0).length
   if (lacking === content.length) return fromRegistry(absenceOf(facts))

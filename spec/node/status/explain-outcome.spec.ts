@@ -19,3 +19,17 @@ for (const [response, holdersCount, outcome] of [
     })
     assert.deepEqual([found.outcome, found.fix !== undefined], [outcome, outcome === 'fails'])
   })
+
+for (const response of [undefined, 'served', 'unknown'] as const)
+  it(`promises no pull of an index without this platform, if the authorization is ${response}`, () => {
+    const { outcome, verdict } = conclude({
+      reference: parseReference('a.test/app:1'),
+      found: { code: 'here', verdict: '' },
+      steps: [],
+      content: [{ digest: '', kind: 'index', sizeBytes: 1, here: true, holders: [], holdersCount: 1 }],
+      asksMirror: true,
+      authorization: response && { response, isHeld: true },
+    })
+    assert.equal(outcome, 'fails')
+    assert.match(verdict, /platform/)
+  })
