@@ -35,8 +35,9 @@ export const countOf = ({ length }: FaultCase) => (length === 'once' ? 1 : lengt
 export function mayGetOldBuild(fault: FaultCase): boolean {
   const { where, how, length, access } = fault
   if (access === 'private' || where === 'blob' || how === 'slow' || length === 'once') return false
-  // The registry's own refusal of the manifest withdraws a public image.
-  if (where === 'manifest' && how === 'refused' && length === 'permanently') return false
+  // A refusal by the registry or its token service withdraws a public image.
+  if ((where === 'login' || where === 'manifest') && how === 'refused' && length === 'permanently')
+    return false
   if (how !== 'dropped' || length === 'permanently') return true
   // A lost packet is sent again, but a request without a response is not.
   return length === 'twice' && hangsAfterChallenge(fault)
@@ -47,12 +48,10 @@ export const mustGetOldBuild = (fault: FaultCase) =>
   fault.length === 'permanently' && mayGetOldBuild(fault) && !hangsAfterChallenge(fault)
 
 /**
- * The registry may have refused only this secret if it refuses Starling too, or if it responds to containerd's probe but not to Starling.
+ * The registry may have refused only this secret if it responds to containerd's probe but not to Starling.
  * The kubelet must then try its other secrets, so only its retry gets the old build.
  */
-export const needsRetry = ({ where, how }: FaultCase) =>
-  (where === 'login' && how === 'refused') ||
-  (where === 'manifest' && (how === 'refused' || how === 'closed'))
+export const needsRetry = ({ where, how }: FaultCase) => where === 'manifest' && how === 'closed'
 
 const hangsAfterChallenge = ({ where, how }: FaultCase) =>
   how === 'dropped' && (where === 'login' || where === 'manifest')
