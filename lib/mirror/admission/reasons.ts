@@ -53,6 +53,9 @@ export const outageProofs: Readonly<Record<OutageProof, string>> = {
   refused: 'the image was public, and the registry now requires credentials',
 }
 
+const avoidNewerBuild =
+  "move the blocking pod to a node without the newer build, or name its build's digest in it"
+
 /** Why the cluster has not served a pull. Undefined if it has, or if no waiting pod is known. */
 export function obstacleOf(
   { registry, repository }: PulledName,
@@ -73,7 +76,8 @@ export function obstacleOf(
     case 'older-build':
       return {
         ...blocks(decision.pod, 'its namespace has run only an older build than the one on this node'),
-        fix: "move the blocking pod to a node without the newer build, or name its build's digest in it",
+        fix: avoidNewerBuild,
+        ifBroken: avoidNewerBuild,
       }
     case 'not-failing':
       return {

@@ -5,6 +5,7 @@ import { adviseFor } from '../../../lib/base/core/advice.ts'
 import type { PodFacts } from '../../../lib/base/core/pods.ts'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
 import type { FailedPulls, FailedPullsOptions } from '../../../lib/mirror/activity/failed-pulls.ts'
+import { obstacleOf } from '../../../lib/mirror/admission/reasons.ts'
 import type { TagPull } from '../../../lib/mirror/tags/pull-records.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { declined, down, failuresWith, name, refused, registry } from './failures-with.ts'
@@ -141,6 +142,22 @@ describe('where Starling may list pods', () => {
       const secrets = namespaces.map((namespace) => `secret ${namespace}/pull`).sort()
       assert.deepEqual([first?.subjects, first?.pods?.length, others], [secrets, 20, []])
       assert.match(first?.fix ?? '', /create it if it does not exist.*team-0\/pull/)
+    })
+
+  // The registry refuses Starling's anonymous request before it reads its broken storage.
+  for (const [state, fix] of [
+    ['no-record', /^Repair the registry.*delete the pod/],
+    ['older-build', /^Repair the registry.*a node without the newer build/],
+  ] as const)
+    it(`a server error for the pod blames no secret, and the obstacle ${state} has its own fix`, async () => {
+      const error = 'HEAD request to https://r.test/v2/app/manifests/1: 500 Internal Server Error'
+      pods = [podOf('shop', { pullErrors: [error] })]
+      const failures = await fail(refused, true)
+      await failures.unresolved(name, { ...declined(), obstacle: obstacleOf(name, { state, pod: 'shop/a' }) })
+      const [found] = failures.problems()
+      assert.match(found?.fix ?? '', fix)
+      assert.deepEqual(found?.subjects, ['pod shop/a'])
+      assert.doesNotMatch(`${found?.cause} ${found?.fix}`, /secret|deleted/i)
     })
 
   it("each pod's advice begins with the likeliest cause, and quotes nothing of its error", async () => {

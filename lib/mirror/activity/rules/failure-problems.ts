@@ -30,22 +30,19 @@ export interface ReportedFailure {
 export const namesOf = (failures: readonly Pick<ReportedFailure, 'shown'>[]): string[] =>
   [...new Set(failures.map(({ shown }) => shown))].sort()
 
+/** The kubelet lists an error for each secret, and a valid one may only have met a limit or a server error. So those come first. */
+const responses = [
+  ['limited', /: 429\b/],
+  ['failed', /: 5\d\d /],
+  ['refused', /: 40[13] |: pull access denied/],
+  ['missing', /: not found$/],
+] as const
+
 /** A pod's author controls parts of its error. So the error only selects the advice for that pod, and no report quotes it. */
 function pullerOf({ namespace, pullSecrets, pullErrors }: PodFacts, name: PulledName): Puller {
   const errors = pullErrors.filter((text) => mentions(text, name))
-  const has = (pattern: RegExp) => errors.some((text) => pattern.test(text))
-  const isRefused = has(/: 40[13] |: pull access denied/)
-  return {
-    secrets: pullSecrets.map((secret) => `${namespace}/${secret}`),
-    // The kubelet lists an error for each secret, and a valid one may only have been limited.
-    response: has(/: 429\b/)
-      ? 'limited'
-      : isRefused
-        ? 'refused'
-        : has(/: not found$/)
-          ? 'missing'
-          : undefined,
-  }
+  const [response] = responses.find(([, pattern]) => errors.some((text) => pattern.test(text))) ?? []
+  return { secrets: pullSecrets.map((secret) => `${namespace}/${secret}`), response }
 }
 
 /** One problem for each cause. The last one has the images of all further causes. */

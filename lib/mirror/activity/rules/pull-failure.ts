@@ -50,7 +50,7 @@ export interface Puller {
   /** Its pull secrets, as `NAMESPACE/NAME`. */
   readonly secrets: readonly string[]
   /** The registry's response, if containerd's error shows it. From 2.1, that error omits a 404, and any failure of a token service. */
-  readonly response: 'refused' | 'missing' | 'limited' | undefined
+  readonly response: 'refused' | 'missing' | 'limited' | 'failed' | undefined
 }
 
 export interface Circumstances {
@@ -213,6 +213,12 @@ function ofRejection(
     obstacle?.ifBroken === undefined ? '' : `; ${condition}, ${obstacle.ifBroken}`
   if (response === 'limited')
     return { reason: `${host} has a rate limit on ${credentials}`, fix: limitFix, subjects: named }
+  if (response === 'failed')
+    return {
+      reason: `${host} responds with a server error`,
+      subjects: subjects.slice(named.length),
+      fix: `repair the registry${otherwise("to start the image from the cluster's copy instead")}`,
+    }
   if (response === 'refused')
     return {
       reason: `${host} has refused ${credentials}${named.length > 0 ? ', or they do not exist' : ''}`,
