@@ -136,9 +136,13 @@ describe('an outage drill with registries that fail in other ways than a closed 
     await withDiagnostics(eventually(isBack, { ...waiting, what: 'the sidecar restarts' }))
   }
 
-  /** Each namespace starts its own build, on the node that has the other's and on one that has neither. */
+  /** A node never goes back to an older build, so `spare` must lose its tag first, as after the kubelet's garbage collection. */
+  const untagSpare = () => spare.type('ctr', '-n', 'k8s.io', 'images', 'remove', api)
+
+  /** Each namespace starts its own build: one on a node that has neither, and the other on a node that has the older one. */
   async function startsOwnBuilds(): Promise<void> {
-    const [shop, bank] = await Promise.all([run('shop', home, api), run('bank', spare, api)])
+    await untagSpare()
+    const [shop, bank] = [await run('shop', spare, api), await run('bank', spare, api)]
     assert.deepEqual({ shop, bank }, { shop: digests.shop, bank: digests.bank })
   }
 
@@ -201,9 +205,9 @@ describe('an outage drill with registries that fail in other ways than a closed 
     await create('shop', 'large', home, large)
     await create('shop', 'local', spare, local, { containers: [{ name: 'app', image: local }] })
     for (const name of ['meshed', 'large', 'local']) await buildOf('shop', name)
-    // A newer build that no pod has run must block no namespace.
+    // A newer build that no pod has run must block no namespace on another node.
     await push(api, 'never run')
-    await spare.type(
+    await home.type(
       'ctr',
       '-n',
       'k8s.io',
@@ -240,6 +244,14 @@ describe('an outage drill with registries that fail in other ways than a closed 
     await writeFile(repositories, '')
     test.after(() => rm(repositories).then(() => rename(`${repositories}.away`, repositories)))
     await startsOwnBuilds()
+    await create('shop', 'behind', spare, api)
+    await failsPulls('shop', 'behind', 2)
+    await eventually(async () => {
+      const status = await shell('kubectl starling status || true')
+      assert.match(status, /server error.*a node without the newer build.*shop\/behind/s)
+      return true
+    }, waiting)
+    await remove('shop', 'behind')
     const [unkept] = await Promise.all([run('shop', home, large), create('guest', 'unknown', spare, large)])
     assert.equal(unkept, digests.large)
     await setSecret('bank', 'revoked')
@@ -257,16 +269,16 @@ describe('an outage drill with registries that fail in other ways than a closed 
     test.after(() => Promise.all(cluster.machines.map((node) => node.type('nft', 'delete table inet drill'))))
     await startsOwnBuilds()
     const pullMs = async (name: string, image: string) => {
-      await create('shop', name, home, image)
-      await buildOf('shop', name)
+      await create('bank', name, spare, image)
+      await buildOf('bank', name)
       const events = await kubectl(
         'get',
         'events',
         '-n',
-        'shop',
+        'bank',
         `--field-selector=involvedObject.name=${name},reason=Pulled`,
       )
-      await remove('shop', name)
+      await remove('bank', name)
       const [, amount, unit] = / in ([\d.]+)(m?s) /.exec(events) ?? assert.fail(events)
       return Number(amount) * (unit === 's' ? 1000 : 1)
     }
@@ -282,6 +294,7 @@ describe('an outage drill with registries that fail in other ways than a closed 
   it('gives pods that wait together the older build, and names a pod that blocks them', async (test) => {
     await guarded.stop()
     test.after(() => guarded.start())
+    await untagSpare()
     await create('guest', 'blocking', spare, api)
     await failsPulls('guest', 'blocking', 1)
     await Promise.all([create('shop', 'together', spare, api), create('bank', 'together', spare, api)])
@@ -301,11 +314,17 @@ describe('an outage drill with registries that fail in other ways than a closed 
     test.after(() => guarded.start())
     const names = ['queued-1', 'queued-2', 'queued-3', 'queued-4']
     for (let round = 0; round < 6; round++) {
+      await untagSpare()
       await Promise.all(names.map((name) => create('shop', name, spare, api)))
       for (const name of names) assert.equal(await buildOf('shop', name), digests.shop)
-      const [shop] = await Promise.all([run('shop', home, api), run('bank', home, api)])
-      assert.equal(shop, digests.shop, `round ${round}`)
-      await remove('shop', ...names)
+      await Promise.all([create('shop', 'racing', spare, api), create('bank', 'racing', spare, api)])
+      // If the newer build arrives first, the node does not go back to the older one.
+      const shop = await eventually(async () => {
+        const { imageID, state } = (await statusOf('shop', 'racing')) ?? {}
+        return imageID?.replace(/.*@/, '') || (state?.waiting?.reason === 'ImagePullBackOff' && 'refused')
+      }, waiting)
+      assert.ok(shop === digests.shop || shop === 'refused', `round ${round}: ${shop}`)
+      await Promise.all([remove('shop', 'racing', ...names), remove('bank', 'racing')])
       assert.equal(await run('bank', spare, api), digests.bank, `round ${round}`)
     }
   })
@@ -314,6 +333,7 @@ describe('an outage drill with registries that fail in other ways than a closed 
     await guarded.stop()
     await cluster.issueCertificate('guarded', { notAfterMs: Date.now() - 60_000 })
     await guarded.start()
+    await untagSpare()
     await Promise.all([create('shop', 'expired', spare, api), create('guest', 'expired', home, sidecar)])
     await failsPulls('shop', 'expired', 2)
     assert.ok((await problemCodes()).flat().includes('PULL_FAILING'))
@@ -331,8 +351,8 @@ describe('an outage drill with registries that fail in other ways than a closed 
 
     await shell(`kubectl starling outage ${privateHost} --end --node ${spare.name}`)
     await eventually(async () => !(await problemCodes()).flat().includes('OUTAGE_DECLARED'), waiting)
-    await create('shop', 'ended', home, api)
-    await failsPulls('shop', 'ended', 2)
+    await create('bank', 'ended', spare, api)
+    await failsPulls('bank', 'ended', 2)
   })
 
   it('still counts an image that has left with its only node', async () => {
