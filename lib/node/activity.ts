@@ -131,7 +131,8 @@ export function createActivity(options: ActivityOptions): Activity {
     if (network === undefined) return true
     if (upstream.unreachable().some((one) => one.registry === registry)) return false
     const builds = isDigest(tag) ? [tag] : network.tags.builds.held({ registry, repository, tag })
-    return builds.some((digest) => network.catalog.hasBlob(digest))
+    // A kept copy does not count, because a pull that uses it still stores an image.
+    return builds.some((digest) => pullLog.isInImage(digest))
   }
 
   async function listDownloads(): Promise<void> {

@@ -28,6 +28,8 @@ export interface RepositoryRules {
   /** Replaces the response to an admitted client's GET of a manifest, unless it has the valid secret. */
   readonly quota?: number
   readonly hasQuotaForAll?: boolean
+  /** An admitted client's requests with that method get no response until the promise resolves. */
+  readonly hangs?: { readonly method: string; readonly until: Promise<void> }
   /** Responds 429 after the login, to every client or to the listed ones. */
   readonly limits?: 'all' | User | readonly User[]
   /** The token service responds 429 to every client, or only to anonymous ones. */
@@ -135,6 +137,7 @@ export async function startLoginRegistry(
       return refusesInText ? refuseInText(response, refusal) : fail(refusal)
     const fault = isStarling || method !== 'HEAD' ? undefined : faults?.shift()
     if (fault !== undefined) return fault === 'closed' ? void response.destroy() : fail(fault)
+    if (own.hangs?.method === method) await own.hangs?.until
     if (blocks?.includes(reference)) return fail(412)
     if (quota && (user !== 'valid' || hasQuotaForAll) && method === 'GET' && kind === 'manifests')
       return fail(quota)

@@ -52,6 +52,25 @@ describe('private images beside a containerd without Starling', { skip: skipPref
         )
       })
 
+    for (const method of ['HEAD', 'GET'])
+      it(`list a pull that waits for its ${method} of a manifest, although its node has a kept copy`, async (t) => {
+        const { second } = world
+        const { name, set } = await world.runInShop(`hanging/${method.toLowerCase()}`)
+        const response = Promise.withResolvers<void>()
+        t.after(() => response.resolve())
+        set({ hangs: { method, until: response.promise } })
+        using pod = world.schedule(second, name, shop)
+        const started = pod.start()
+        const waiting = async () => {
+          const { upstreams } = await second.starling.ops<StatusView>('status')
+          return upstreams.flatMap(({ waitingPulls = [] }) => waitingPulls)
+        }
+        await eventually(async () => (await waiting()).includes(name), { timeoutMs: 25_000, intervalMs: 500 })
+        response.resolve()
+        assert.ok(await started)
+        await world.until('no pull waits', async () => (await waiting()).length === 0)
+      })
+
     it('promise no start while the registry limits only the manifest, and name a fix that works', async () => {
       const { second, control } = world
       const { name, set } = await world.runInShop('manifest/app')

@@ -43,7 +43,7 @@ export function sharedRecords(
 
 /**
  * The pulls that get no response or no data from their registry.
- * @param mayEndUnseen whether a successful pull of the name could end without another request, because the node has its content
+ * @param mayEndUnseen whether a successful pull of the name could end without another request, because the node has its image
  */
 export function waitingPulls(
   records: readonly PullRecord[],
