@@ -63,7 +63,10 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       describe(`for all ${stage}`, () => {
         before(() => lab.limit(limit))
 
-        it('a pod without pull secrets waits for no back-off', async (test) => {
+        it('only the first pod without pull secrets waits, for at most one back-off', async (test) => {
+          // It does not wait if the previous stage has limited such a pod within the last minute.
+          const first = await backOffsOf(test, { on, repositories: three })
+          assert.ok(first === 1 || (first === 0 && stage === 'tokens'), String(first))
           for (const repositories of [three, Array(3).fill('open/a')])
             assert.equal(await backOffsOf(test, { on, repositories }), 0)
         })
