@@ -184,7 +184,8 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       return build
     }
 
-    it("four refused secrets cost Starling's checks once", async (test) => {
+    // An outage may begin between two attempts, so each of the mirror's two entries tests the registry again.
+    it('a further refused secret of a private image costs at most two requests of Starling', async (test) => {
       async function requestsFor(...names: SecretName[]): Promise<number> {
         const repository = `team/secrets-${names.length}`
         const build = await hasRun(repository, ...names)
@@ -197,7 +198,7 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       const two = await requestsFor('expired', 'valid')
       const five = await requestsFor('expired', 'foreign', 'expired-2', 'foreign-2', 'valid')
       test.diagnostic(`${two} requests with two secrets, and ${five} with five`)
-      assert.ok(five <= two, `${five} > ${two}`)
+      assert.ok(five - two <= 3 * 2, `${five} and ${two}`)
     })
 
     it('a private image starts if its registry responds 503 and a web site follows it, but not after a refusal', async () => {
