@@ -17,10 +17,10 @@ import { openWorkstation, type Shell } from '../support/kube/workstation.ts'
 import { measure } from '../support/limits.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { htpasswd, pullSecret, type UpstreamRegistry } from '../support/upstream-registry.ts'
+import { drillPods, waiting } from './kubernetes/drill-pods.ts'
 import { writeK3sHosts, writeK3sKeys } from './kubernetes/k3s-files.ts'
 
 const programs = await findKubernetes()
-const waiting = { timeoutMs: 180_000, intervalMs: 1000 }
 const port = 5446
 const privateHost = `${registryName}:${port}`
 /** Two namespaces run different builds of `api`. No node keeps `large`, as if it exceeded the budget. */
@@ -29,12 +29,6 @@ const [api, sidecar, large] = ['api', 'sidecar', 'large'].map(
 ) as [string, string, string]
 const web = 'docker.io/team/web:latest'
 const local = 'localhost:30500/team/local:1'
-
-interface ContainerStatus {
-  readonly imageID: string
-  readonly restartCount: number
-  readonly state: { waiting?: { reason: string; message?: string }; running?: object }
-}
 
 describe('an outage drill with registries that fail in other ways than a closed port', {
   skip: 'missing' in programs && programs.missing,
@@ -47,9 +41,10 @@ describe('an outage drill with registries that fail in other ways than a closed 
   const kubectl = (...args: string[]) => cluster.control.kubectl(...args)
   const starling = async (command: string) =>
     JSON.parse(await shell(`kubectl starling ${command} --output json`))
-
-  const apply = (namespace: string, kind: string, name: string, rest: object) =>
-    cluster.control.apply(JSON.stringify({ apiVersion: 'v1', kind, metadata: { name, namespace }, ...rest }))
+  const { apply, create, remove, statusOf, withDiagnostics, buildOf, run, failsPulls } = drillPods(
+    () => cluster,
+    (...args) => shell(...args),
+  )
 
   function setSecret(namespace: string, password: string = pullSecret.password) {
     // The kubelet lets a secret with the same content use another namespace's pull.
@@ -63,65 +58,6 @@ describe('an outage drill with registries that fail in other ways than a closed 
     const content = await sleepingImage(image + seed, 200_000)
     await (registry === privateHost ? guarded : cluster.registry).store(repository, tag, content)
     return content.root.digest
-  }
-
-  function create(namespace: string, name: string, node: KubeMachine, image: string, more = {}) {
-    const containers = [{ name: 'app', image, imagePullPolicy: 'Always' }]
-    const common = {
-      hostNetwork: true,
-      terminationGracePeriodSeconds: 0,
-      imagePullSecrets: [{ name: 'pull' }],
-    }
-    return apply(namespace, 'Pod', name, { spec: { nodeName: node.name, ...common, containers, ...more } })
-  }
-
-  const remove = (namespace: string, ...names: string[]) =>
-    kubectl('delete', 'pod', ...names, '-n', namespace)
-
-  async function statusOf(namespace: string, name: string, kind = 'containerStatuses') {
-    const { status } = await cluster.control.get<{ status: Record<string, ContainerStatus[]> }>(
-      `namespaces/${namespace}/pods/${name}`,
-    )
-    return status[kind]?.[0]
-  }
-
-  async function withDiagnostics<T>(work: Promise<T>): Promise<T> {
-    return work.catch(async (cause) => {
-      const log = await shell(
-        'kubectl starling status || true; kubectl starling images; kubectl get events -A | tail -30',
-      )
-      throw new Error(log, { cause })
-    })
-  }
-
-  /** Resolves to the build that the pod runs. */
-  function buildOf(namespace: string, name: string): Promise<string> {
-    const started = async () => {
-      const status = await statusOf(namespace, name)
-      return status?.state.running && status.imageID.replace(/.*@/, '')
-    }
-    return withDiagnostics(eventually(started, { ...waiting, what: `${namespace}/${name} starts` }))
-  }
-
-  async function run(namespace: string, node: KubeMachine, image: string): Promise<string> {
-    await create(namespace, 'once', node, image)
-    const build = await buildOf(namespace, 'once')
-    await remove(namespace, 'once')
-    return build
-  }
-
-  /** Waits until the kubelet has failed this many pulls of a pod, which must never start. */
-  async function failsPulls(namespace: string, name: string, count: number): Promise<void> {
-    const selector = `fieldSelector=involvedObject.name=${name},reason=Failed`
-    const result = await eventually(async () => {
-      if ((await statusOf(namespace, name))?.imageID) return 'started'
-      const { items } = await cluster.control.get<{ items: { message: string; count: number }[] }>(
-        `namespaces/${namespace}/events?${selector}`,
-      )
-      const pulls = items.filter(({ message }) => message.startsWith('Failed to pull'))
-      return pulls.reduce((sum, event) => sum + event.count, 0) >= count && 'refused'
-    }, waiting)
-    assert.equal(result, 'refused', `${namespace}/${name}`)
   }
 
   /** Ends the sidecar's process with the exit code 0, and waits for its restart. */
