@@ -15,7 +15,9 @@ interface ContainerStatus {
 /** Runs pods with the policy `Always` and their namespace's secret `pull`, and observes their pulls. */
 export function drillPods(getCluster: () => KubeCluster, shell: Shell) {
   const apply = (namespace: string, kind: string, name: string, rest: object) =>
-    getCluster().control.apply(JSON.stringify({ apiVersion: 'v1', kind, metadata: { name, namespace }, ...rest }))
+    getCluster().control.apply(
+      JSON.stringify({ apiVersion: 'v1', kind, metadata: { name, namespace }, ...rest }),
+    )
 
   function create(namespace: string, name: string, node: KubeMachine, image: string, more = {}) {
     const containers = [{ name: 'app', image, imagePullPolicy: 'Always' }]
