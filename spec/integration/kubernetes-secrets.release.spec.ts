@@ -184,8 +184,7 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       return build
     }
 
-    // An outage may begin between two attempts, so each of the mirror's two entries tests the registry again.
-    it('a further refused secret of a private image costs at most two requests of Starling', async (test) => {
+    it("four refused secrets cost Starling's checks once", async (test) => {
       async function requestsFor(...names: SecretName[]): Promise<number> {
         const repository = `team/secrets-${names.length}`
         const build = await hasRun(repository, ...names)
@@ -198,7 +197,7 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       const two = await requestsFor('expired', 'valid')
       const five = await requestsFor('expired', 'foreign', 'expired-2', 'foreign-2', 'valid')
       test.diagnostic(`${two} requests with two secrets, and ${five} with five`)
-      assert.ok(five - two <= 3 * 2, `${five} and ${two}`)
+      assert.ok(five <= two, `${five} > ${two}`)
     })
 
     it('a private image starts if its registry responds 503 and a web site follows it, but not after a refusal', async () => {
