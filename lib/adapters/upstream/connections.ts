@@ -110,7 +110,8 @@ export class UpstreamConnections {
     if (proxy === undefined && classOf(url.hostname) !== undefined && !policy.allows(url, url.hostname))
       throw forbiddenAddress(policy, url, url.hostname)
     const key = `${url.protocol} ${proxy}`
-    const agent = this.#agents.getOrInsertComputed(key, () => createAgent(url, proxy))
+    const agent = this.#agents.get(key) ?? createAgent(url, proxy)
+    this.#agents.set(key, agent)
     const options = {
       ...tls,
       method,

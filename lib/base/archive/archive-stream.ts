@@ -57,11 +57,13 @@ export class ArchiveStream extends ArchiveSource {
       invalidArchive(this.path, 'truncated', `${why} after byte ${this.#receivedBytes}`, 'repeat the import')
     const stalled = () =>
       this.#stream.destroy(broken(`no data arrived for ${idleTimeoutMs / 60_000} minutes`))
-    using _timer = setTimeout(stalled, idleTimeoutMs)
+    const timer = setTimeout(stalled, idleTimeoutMs)
     try {
       return await this.#chunks.next()
     } catch (error) {
       throw error instanceof StarlingError ? error : broken(`the stream failed (${systemErrorCode(error)})`)
+    } finally {
+      clearTimeout(timer)
     }
   }
 }

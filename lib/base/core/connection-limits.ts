@@ -52,8 +52,9 @@ export class ConnectionLimits<C extends object> {
     address: string,
   ): { readonly end: C; readonly reason: ConnectionRefusal } | undefined {
     const host = plainHost(address)
-    const own = this.#unauthenticated.getOrInsertComputed(host, () => new Set())
+    const own = this.#unauthenticated.get(host) ?? new Set()
     own.add(connection)
+    this.#unauthenticated.set(host, own)
     this.#hostOf.set(connection, host)
     if (own.size > this.#bounds.maxUnauthenticatedPerHost) return this.#oldestOf(own, 'host')
     if (this.#hostOf.size <= this.#bounds.maxUnauthenticated) return undefined

@@ -9,8 +9,12 @@ export class TimeoutError extends Error {}
  */
 export async function within<T>(timeoutMs: number, work: Promise<T>): Promise<T> {
   const { promise: late, reject } = Promise.withResolvers<never>()
-  using _timer = setTimeout(() => setImmediate(() => reject(new TimeoutError())), timeoutMs)
-  return await Promise.race([work, late])
+  const timer = setTimeout(() => setImmediate(() => reject(new TimeoutError())), timeoutMs)
+  try {
+    return await Promise.race([work, late])
+  } finally {
+    clearTimeout(timer)
+  }
 }
 
 /** Like `within`, for optional work: resolves to undefined if `work` fails or is late. */

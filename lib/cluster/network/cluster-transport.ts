@@ -77,7 +77,7 @@ export class ClusterTransport implements Transport {
     const named = { ...options, ...(host?.includes('%') ? { host } : {}) }
     // Time out the TCP connect early, so that an unresponsive address leaves time to try the peer's next one.
     const silence = new AbortController()
-    using timer = setTimeout(() => silence.abort(new Error('connection timed out')), connectTimeoutMs)
+    const timer = setTimeout(() => silence.abort(new Error('connection timed out')), connectTimeoutMs)
     let isReached = false
     const onProgress: DialTransportOptions['onProgress'] = (event) => {
       if (event.type === reachedEvent) {
@@ -95,6 +95,8 @@ export class ClusterTransport implements Transport {
       if (!isReached && !options.signal.aborted)
         this.#gates.recordConnectFailure(describeAddress(address), error)
       throw error
+    } finally {
+      clearTimeout(timer)
     }
   }
 

@@ -1,5 +1,4 @@
 import { constants } from 'node:crypto'
-import { once } from 'node:events'
 import { createServer, type Server, type ServerOptions } from 'node:https'
 import { type ConnectionBounds, unauthenticatedLimits } from '../../base/core/connection-limits.ts'
 import type { KeyPair } from '../../base/core/credentials.ts'
@@ -154,12 +153,13 @@ export function createSupervisorServer(options: SupervisorServerOptions): Superv
 
 async function listenOn(server: Server, endpoint: Endpoint, all: readonly Endpoint[]): Promise<void> {
   const ipv6Only = needsIpv6Only(endpoint, all)
-  try {
-    await once(
-      server.listen({ host: endpoint.host, port: endpoint.port, backlog: 511, ipv6Only }),
-      'listening',
-    )
-  } catch (cause) {
+  await new Promise<void>((resolve, reject) => {
+    server.once('error', reject)
+    server.listen({ host: endpoint.host, port: endpoint.port, backlog: 511, ipv6Only }, () => {
+      server.off('error', reject)
+      resolve()
+    })
+  }).catch((cause: unknown) => {
     const where = formatEndpoint(endpoint)
     const code = systemErrorCode(cause)
     if (code === 'EADDRINUSE') {
@@ -171,5 +171,5 @@ async function listenOn(server: Server, endpoint: Endpoint, all: readonly Endpoi
       hint: 'set supervisor.listen to an address of this machine',
       cause,
     })
-  }
+  })
 }

@@ -92,11 +92,13 @@ export async function runBetweenPulls(
   for (let aborts = 0; ; await delay(backoffMs(aborts++, afterAbort), undefined, { signal })) {
     await pauseWhile(isPulling, signal)
     const pull = new AbortController()
-    using _watch = setInterval(() => isPulling() && pull.abort(), pollMs)
+    const watch = setInterval(() => isPulling() && pull.abort(), pollMs)
     try {
       return await work(AbortSignal.any([signal, pull.signal]))
     } catch (error) {
       if (!pull.signal.aborted) throw error
+    } finally {
+      clearInterval(watch)
     }
   }
 }

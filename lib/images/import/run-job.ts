@@ -30,19 +30,23 @@ export async function runJob(
   signal: AbortSignal,
 ): Promise<FileOutcome | undefined> {
   signal.throwIfAborted()
-  await using worker = new Worker(entry, {
+  const worker = new Worker(entry, {
     workerData: job,
     resourceLimits: { maxOldGenerationSizeMb: maxHeapMb },
     name: 'starling-import',
   })
   using _ = addAbortListener(signal, () => void worker.terminate())
-  return await new Promise<FileOutcome | undefined>((resolve, reject) => {
-    worker.on('message', (message: FromImportWorker) => {
-      if (message.type === 'progress') onProgress(message.progress)
-      else if (message.type === 'done') resolve(message.outcome)
-      else reject(new StarlingError(message.code, message.message))
+  try {
+    return await new Promise<FileOutcome | undefined>((resolve, reject) => {
+      worker.on('message', (message: FromImportWorker) => {
+        if (message.type === 'progress') onProgress(message.progress)
+        else if (message.type === 'done') resolve(message.outcome)
+        else reject(new StarlingError(message.code, message.message))
+      })
+      worker.once('error', reject)
+      worker.once('exit', () => reject(new StarlingError('INTERNAL', 'the import was interrupted')))
     })
-    worker.once('error', reject)
-    worker.once('exit', () => reject(new StarlingError('INTERNAL', 'the import was interrupted')))
-  })
+  } finally {
+    await worker.terminate()
+  }
 }

@@ -19,7 +19,8 @@ export async function localPulls(
   nowMs: number,
   waiting: readonly WaitingPull[],
 ): Promise<ImagePull[]> {
-  const reader = readers.getOrInsertComputed(store, () => store.reader())
+  const reader = readers.get(store) ?? store.reader()
+  readers.set(store, reader)
   try {
     const downloads = (await reader.listGrowing?.()) ?? []
     const view: PullStore = {

@@ -62,7 +62,7 @@ export async function runUntilSignal(options: RunOptions): Promise<number> {
     process.on('SIGINT', onSignal)
   })
   // Signal handlers do not keep the event loop alive, and an idle node may have no other handles.
-  using _alive = setInterval(() => {}, 2 ** 30)
+  const alive = setInterval(() => {}, 2 ** 30)
   try {
     const node = await options.start(ending.signal)
     reload = () => node.reload?.() ?? Promise.resolve()
@@ -80,5 +80,7 @@ export async function runUntilSignal(options: RunOptions): Promise<number> {
     // `starling install` finds this entry in the journal by its `fatal` field.
     log.error({ fatal: true, code, reason: describeError(error), ...at }, 'the node cannot run')
     return options.exitCodeOf(error)
+  } finally {
+    clearInterval(alive)
   }
 }

@@ -149,7 +149,7 @@ async function step(
   answers: AsyncIterator<unknown>,
   message: WriteMessage,
 ): Promise<number> {
-  using _timer = setTimeout(() => stream.cancel(), stepTimeoutMs)
+  const timer = setTimeout(() => stream.cancel(), stepTimeoutMs)
   try {
     stream.write(message)
     const answer = await answers.next()
@@ -162,5 +162,7 @@ async function step(
       hint: 'free some space',
       cause: error,
     })
+  } finally {
+    clearTimeout(timer)
   }
 }

@@ -93,7 +93,7 @@ class GrpcBlob implements BlobHandle {
   async #next(): Promise<Uint8Array> {
     const stream = this.#stream
     // A hung containerd must not block the reader indefinitely.
-    using _timer = setTimeout(() => stream?.cancel(), callBounds.unaryTimeoutMs)
+    const timer = setTimeout(() => stream?.cancel(), callBounds.unaryTimeoutMs)
     try {
       const next = await this.#pieces?.next()
       if (next === undefined || next.done === true) throw ended(this.#digest, this.#position)
@@ -101,6 +101,8 @@ class GrpcBlob implements BlobHandle {
     } catch (error) {
       this.#pieces = undefined
       throw toUnavailable(error)
+    } finally {
+      clearTimeout(timer)
     }
   }
 }

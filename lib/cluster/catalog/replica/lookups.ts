@@ -100,12 +100,13 @@ function findPairs(state: ReplicaState, repository: string, tag: string): TagLoo
   return { state: 'disputed', sides }
 }
 
-const isLiveTag = (state: ReplicaState, repository: string, tag: string) =>
-  findTag(state, repository, tag).state !== 'unknown'
-
 /** The tags of a repository that some live node announces, sorted. */
 export function liveTags(state: ReplicaState, repository: string): string[] {
-  return [...state.tags.tagsOf(repository)].filter((tag) => isLiveTag(state, repository, tag)).sort()
+  const tags: string[] = []
+  for (const tag of state.tags.tagsOf(repository)) {
+    if (findTag(state, repository, tag).state !== 'unknown') tags.push(tag)
+  }
+  return tags.sort()
 }
 
 /** The names of a repository that some live node announces. */
@@ -117,7 +118,10 @@ export function liveNames({ tags, origins }: ReplicaState, repository: string): 
 }
 
 export function hasLiveTag(state: ReplicaState, repository: string): boolean {
-  return Iterator.from(state.tags.tagsOf(repository)).some((tag) => isLiveTag(state, repository, tag))
+  for (const tag of state.tags.tagsOf(repository)) {
+    if (findTag(state, repository, tag).state !== 'unknown') return true
+  }
+  return false
 }
 
 /** The repositories with a tag that some live node announces, sorted. */

@@ -150,12 +150,18 @@ export function readUpdate(field: Field): MemberUpdate | undefined {
   // The short id comes first, behind its tag and length.
   const key = (bytes[2]! << 24) | (bytes[3]! << 16) | (bytes[4]! << 8) | bytes[5]!
   const known = recent.get(key)
-  if (known !== undefined && Buffer.compare(known.bytes, bytes) === 0) return known.update
+  if (known !== undefined && isSame(known.bytes, bytes)) return known.update
   const update = parseUpdate(bytes)
   if (recent.size >= maxRecent) recent.clear()
   // Copy the bytes, because the message buffer is reused.
   recent.set(key, { bytes: Uint8Array.from(bytes), update })
   return update
+}
+
+function isSame(a: Uint8Array, b: Uint8Array): boolean {
+  if (a.length !== b.length) return false
+  for (let at = 0; at < a.length; at++) if (a[at] !== b[at]) return false
+  return true
 }
 
 function parseUpdate(bytes: Uint8Array): MemberUpdate | undefined {

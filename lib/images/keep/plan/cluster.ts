@@ -71,11 +71,15 @@ export const claimMark = (registry: string, digest: Digest, value = 1): CatalogM
 /** Returns the nodes that announce `reportingMark` for a registry, and whether those are all. It caches its results. */
 export function reportersOf(cluster: KeepCluster) {
   const known = new Map<string, { readonly peers: ReadonlySet<PeerId>; readonly areAll: boolean }>()
-  return (registry: string) =>
-    known.getOrInsertComputed(registry, () => {
+  return (registry: string) => {
+    let found = known.get(registry)
+    if (found === undefined) {
       const peers = new Set(cluster.marked(reportingMark(registry)).map(({ node }) => node.peerId))
-      return { peers, areAll: cluster.nodes(registry).every(({ peerId }) => peers.has(peerId)) }
-    })
+      found = { peers, areAll: cluster.nodes(registry).every(({ peerId }) => peers.has(peerId)) }
+      known.set(registry, found)
+    }
+    return found
+  }
 }
 
 /** The users of a build, and the tags under which they can pull it. */

@@ -66,8 +66,12 @@ export class AgreedMaps {
     const needsPieces = body.start > 0 || body.end < body.sizeBytes - 1
     if (kept?.map.sizeBytes === body.sizeBytes && (!needsPieces || verifiesRanges(kept.map))) return kept
     const key = `${digest} ${needsPieces}`
-    const ask = () => this.#vote(job, needsPieces).finally(() => this.#asking.delete(key))
-    return this.#asking.getOrInsertComputed(key, ask)
+    let asking = this.#asking.get(key)
+    if (asking === undefined) {
+      asking = this.#vote(job, needsPieces).finally(() => this.#asking.delete(key))
+      this.#asking.set(key, asking)
+    }
+    return asking
   }
 
   /**

@@ -33,7 +33,7 @@ export async function collectParts(parts: readonly BundlePart[], timeoutMs: numb
   const collected = await Promise.all(
     parts.map(async ({ name, read }): Promise<CollectedPart> => {
       const ending = new AbortController()
-      using _timer = setTimeout(() => ending.abort(), timeoutMs)
+      const timer = setTimeout(() => ending.abort(), timeoutMs)
       const tooLong = new Promise<never>((_, reject) => {
         ending.signal.addEventListener('abort', () => {
           late = true
@@ -46,6 +46,8 @@ export async function collectParts(parts: readonly BundlePart[], timeoutMs: numb
         return { name, files, problem: files.length === 0 ? 'no files found' : undefined }
       } catch (error) {
         return { name, files: [], problem: describeError(error).split('\n').join('; ') }
+      } finally {
+        clearTimeout(timer)
       }
     }),
   )
