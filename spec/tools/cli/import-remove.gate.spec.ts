@@ -1,11 +1,15 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { readdir, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
+import { lockImports } from '../../../lib/images/copies/lock.ts'
+import { withWriter } from '../../../lib/images/copies/writer.ts'
 import { storeImages } from '../../../lib/images/import/store-images.ts'
 import { writeOciArchive } from '../../support/oci-files.ts'
 import { buildImage } from '../../support/oci-image.ts'
-import { runToEnd } from '../../support/processes.ts'
+import { runToEnd, startOwned } from '../../support/processes.ts'
+import { starlingBin } from '../../support/starling-program.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { starlingLine } from './on-terminal.ts'
 import { runCli } from './run-cli.ts'
@@ -25,6 +29,9 @@ async function standaloneHost(test: TestContext) {
   )
   const options = ['--config', at('config.yaml'), '--output', 'json']
   return {
+    store,
+    options,
+    dataDir: at('data'),
     async pipe(name: string, seed: string, missingBytes = 0) {
       const image = await buildImage({ seed, base, layers: [{ sizeBytes: 200_000 }] })
       await writeOciArchive(at('app.tar'), [{ name, image }])
@@ -58,6 +65,22 @@ describe('on a standalone host', () => {
     assert.deepEqual(await host.remove('app:dev'), planned)
     assert.deepEqual(await host.blobs(), new Set(other.blobs.keys()))
     assert.equal((await host.remove('app:dev')).code, 1)
+  })
+
+  it('remove --all-builds succeeds if a build vanishes before its turn, and fails if there was none', async (test) => {
+    const host = await standaloneHost(test)
+    await host.pipe('app:1', 'first')
+    const { image } = await host.pipe('app:2', 'second')
+    const lock = await lockImports(host.dataDir)
+    const args = [starlingBin, 'remove', '--all-builds', 'app', ...host.options]
+    const command = startOwned(process.execPath, args, { stdio: ['ignore', 'ignore', 'pipe'] })
+    const closed = once(command, 'close')
+    assert.match(`${await once(command.stderr ?? assert.fail(), 'data')}`, /waiting/)
+    const names = [`${repository}:2`, `${repository}@${image.root.digest}`]
+    await withWriter(host.store, (writer) => writer.removeImages(names))
+    await lock.release()
+    assert.deepEqual([(await closed)[0], await host.pins()], [0, {}])
+    assert.equal((await host.remove('--all-builds', 'app')).code, 1)
   })
 
   it('a bad stream stores nothing, even if it ends between two entries', async (test) => {

@@ -31,16 +31,17 @@ async function removeImages(given: readonly string[], options: Options, context:
   const { planRemoval } = await import('../../../images/import/name-plan.ts')
   const { findBuilds, findHoldings, removeImage } = await import('../../../images/import/remove.ts')
   const { forgetLost } = await import('../../../images/import/remove-kept.ts')
-  const images = new Set(given.map(readImageName))
+  const named = new Set(given.map(readImageName))
+  const listed = new Set<string>()
   const config = await readConfig(options.config)
   for (const selection of options.allBuilds ? given.map(readBuildsArgument) : []) {
     const builds = await findBuilds(config, selection)
-    if (builds.length > 0) images.delete(selection.image)
-    for (const build of builds) images.add(build)
+    if (builds.length > 0) named.delete(selection.image)
+    for (const build of builds) listed.add(build)
   }
   const onWait = () => context.note('waiting for an import to finish')
   const results: { image: string; names: string[]; files: string[] }[] = []
-  for (const image of images) {
+  for (const image of named.union(listed)) {
     const holdings = await findHoldings(config, image)
     const names = options.dryRun
       ? holdings.flatMap(({ stored }) => planRemoval(image, stored).remove)
@@ -53,7 +54,8 @@ async function removeImages(given: readonly string[], options: Options, context:
     results.push({ image, names, files })
     const isPinned = holdings.some(({ stored }) => planRemoval(image, stored).isPinnedByOthers)
     if (isPinned) context.note(`warning: ${image} stays, because another tool has pinned it`)
-    if (names.length > 0) continue
+    // The node, or a peer's removal, may delete a listed build before its turn.
+    if (names.length > 0 || (listed.has(image) && !isPinned)) continue
     if (!isPinned)
       context.note(
         `starling: this node does not hold ${image}; list the holders with ${advice.command('images')}`,

@@ -96,12 +96,17 @@ async function prepare(call: StepCall): Promise<void> {
 
 /** On every node: reports its names of the images. */
 async function survey(call: StepCall): Promise<void> {
-  const images = imagesOf(call, await StepInput.read(call.stdin))
+  const named = imagesOf(call, await StepInput.read(call.stdin))
+  const images = [...named]
   for (const text of call.options.allBuilds ? call.args : [])
     images.push(...(await findBuilds(call.config, readBuildsArgument(text))))
-  for (const image of images)
-    for (const holding of await findHoldings(call.config, image))
-      call.context.write(formatMessage('holding', holding))
+  for (const image of images) {
+    const holdings = await findHoldings(call.config, image)
+    // A build that has vanished since its listing would be reported as a failure.
+    const isHeld = holdings.some(({ stored, isLost }) => isLost || selectedBy(image, stored).length > 0)
+    if (!isHeld && !named.includes(image)) continue
+    for (const holding of holdings) call.context.write(formatMessage('holding', holding))
+  }
 }
 
 /** On one node: creates the removal entries, and requests a confirmation if an import would be lost. */
