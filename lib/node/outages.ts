@@ -38,7 +38,7 @@ interface Parts {
   readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
   readonly notes: Pick<TagNotes, 'of' | 'isOwn'>
   readonly hints: Pick<OutageHints, 'declared'>
-  readonly attempts: Pick<PullAttempts, 'refusalOf' | 'hasTriedAll'>
+  readonly attempts: Pick<PullAttempts, 'refusalOf' | 'hasLaterSecret' | 'hasTriedAll'>
   readonly isStillLimited: (name: PulledName) => Promise<boolean>
   readonly hasPage: (registry: string, check: TagCheck) => boolean
 }
@@ -97,6 +97,7 @@ export function createOutages(
         }),
       fails: async (image) => (await images.witnesses.check(image, 'patient')) === 'down',
       hasJustRefused: (image) => attempts.refusalOf(image) !== undefined,
+      hasLaterSecret: (image) => attempts.hasLaterSecret(image),
       hasSilentEndpoint: (registry) => client.silentEndpoints().some((one) => one.registry === registry),
       confirmOutage: (image) => images.confirmOutage(image),
       hasPage,

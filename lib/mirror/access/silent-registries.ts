@@ -15,7 +15,9 @@ export interface SilentRegistriesOptions {
   /** Whether every host fails for this node. Waits for slow ones, and never rejects. */
   readonly fails: (image: HeldImage) => Promise<boolean>
   /** Whether the registry has just demanded credentials for the image, during the same pod's earlier attempt. */
-  readonly hasJustRefused?: (image: HeldImage) => boolean
+  readonly hasJustRefused: (image: HeldImage) => boolean
+  /** See `PullAttempts.hasLaterSecret`. The attempt with that secret then finds any outage, so this one sends no request. */
+  readonly hasLaterSecret: (image: HeldImage) => Promise<boolean>
   readonly hasSilentEndpoint: (registry: string) => boolean
   /** Whether the registry is down for this node and its peers. Never rejects. */
   readonly confirmOutage: (image: HeldImage) => Promise<boolean>
@@ -40,7 +42,8 @@ export class SilentRegistries {
 
   /** Waits for one response of a working registry, and otherwise until it is silent. Never rejects. */
   async find(image: HeldImage): Promise<'silent' | 'page' | undefined> {
-    const { check, hasPage, hasSilentEndpoint } = this.#options
+    const { check, hasPage, hasSilentEndpoint, hasLaterSecret } = this.#options
+    if (await hasLaterSecret(image)) return undefined
     const wasSilent = hasSilentEndpoint(image.registry)
     // A confirmation ends with its outage.
     if (!wasSilent) this.#confirmedAtMs.delete(image.registry)
@@ -65,9 +68,10 @@ export class SilentRegistries {
    * @param isPull only a pull waits for a slow registry
    */
   async isDown(image: HeldImage, isPull: boolean): Promise<boolean> {
-    const { fails, confirmOutage, hasJustRefused } = this.#options
-    // Each of a pod's secrets would wait for a slow registry again, so its refusal stands unless it fails promptly now.
-    if (isPull && hasJustRefused?.(image))
+    const { fails, confirmOutage, hasJustRefused, hasLaterSecret } = this.#options
+    if (isPull && (await hasLaterSecret(image))) return false
+    // The node's credentials may follow, and would wait for a slow registry again. So its refusal stands unless it fails promptly now.
+    if (isPull && hasJustRefused(image))
       return (await upTo(headStartMs, fails(image))) === true && confirmOutage(image)
     const own = isPull ? fails(image) : within(tagCheckMs, fails(image)).catch(() => false)
     return allHold([own, confirmOutage(image)])

@@ -161,6 +161,12 @@ export class PullAttempts {
     return currentRefusal(this.#attemptsOf(name), this.#options.clock.monotonicMs())
   }
 
+  /** Whether `refusalOf` has a refusal, and a waiting pod has a further secret after that of the current attempt. Never rejects. */
+  async hasLaterSecret(name: PulledName): Promise<boolean> {
+    const waiting = this.refusalOf(name) && (await this.#pods(name))?.waiting
+    return waiting?.some(({ pullSecrets }) => pullSecrets.length > this.#attemptsOf(name).streak + 1) === true
+  }
+
   /**
    * Checks a name at the registry for a pull, or returns the refusal that `refusalOf` has cached. After a refusal, Starling only sends
    * containerd on to the registry, so an outdated one cannot make a pod get the wrong build.

@@ -20,11 +20,13 @@ function setUp() {
     hasPage: false,
     wasSilent: true,
     hasJustRefused: false,
+    hasLaterSecret: false,
   }
   const silence = new SilentRegistries({
     check: async () => state.check,
     fails: async () => state.fails,
     hasJustRefused: () => state.hasJustRefused,
+    hasLaterSecret: async () => state.hasLaterSecret,
     hasSilentEndpoint: () => state.wasSilent,
     async confirmOutage() {
       state.queries += 1
@@ -97,4 +99,10 @@ it('finds an outage that begins just after a refusal', async () => {
 it("delays a pod's next secret only briefly at a slow registry, and queries no peer", async () => {
   const { state, isDown } = setUp()
   assert.deepEqual([await isDown({ fails: never, hasJustRefused: true }), state.queries], [false, 0])
+})
+
+it("leaves its checks to the attempt with a pod's last secret", async () => {
+  const { state, find, isDown } = setUp()
+  const change = { hasJustRefused: true, hasLaterSecret: true, check: never, fails: never }
+  assert.deepEqual([await find(change), await isDown(change), state.queries], [undefined, false, 0])
 })

@@ -131,6 +131,26 @@ describe('the check of the registry', () => {
     assert.equal(state.checks, 2)
   })
 
+  it("stands for an outage's checks only while the pod has a later secret", async () => {
+    const { state, attempts, factsOf } = createNode({ listsPods: true })
+    const attempt = async (check: TagCheck) => {
+      await attempts.observe(name, 'first', () => attempts.check(name, async () => check).then(() => missed))
+      const isShared = await attempts.hasLaterSecret(name)
+      await attempts.observe(name, 'second', () => attempts.hasTriedAll(name).then(() => missed))
+      return isShared
+    }
+    const missed = { found: false }
+    const round = async (secretCount: number, check: TagCheck) => {
+      const pullSecrets = Array.from({ length: secretCount }, (_, index) => `${index}`)
+      state.others = [{ ...factsOf('pod', `team-${state.nowMs}`, false), pullSecrets }]
+      state.nowMs += 600_000
+      return Array.fromAsync(pullSecrets, () => attempt(check))
+    }
+    assert.deepEqual(await round(4, refused), [true, true, true, false])
+    assert.deepEqual(await round(1, refused), [false])
+    assert.deepEqual(await round(2, { state: 'down', problem: '' }), [false, false])
+  })
+
   it('is repeated immediately after the cluster has served a pull, because no further secret follows', async () => {
     const { state, attempt, start } = createNode()
     assert.deepEqual(await start({ atMs: 0, credentials: secrets(1) }), ['cluster 1'])
