@@ -1,3 +1,4 @@
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { isDeepStrictEqual } from 'node:util'
 import { parse, stringify } from 'smol-toml'
 import { type Table, table } from './cri-settings.ts'
@@ -6,16 +7,14 @@ import { type Table, table } from './cri-settings.ts'
 function headerOf(line: string): readonly string[] | undefined {
   if (!/^\s*\[[^[]/.test(line)) return undefined
   const keys: string[] = []
-  try {
-    for (let here = parse(line) as Table; Object.keys(here).length > 0;) {
-      const [key = ''] = Object.keys(here)
-      keys.push(key)
-      here = table(here[key])
-    }
-    return keys
-  } catch {
-    return undefined
+  let here = ignoreErrors(() => parse(line) as Table)
+  if (here === undefined) return undefined
+  while (Object.keys(here).length > 0) {
+    const [key = ''] = Object.keys(here)
+    keys.push(key)
+    here = table(here[key])
   }
+  return keys
 }
 
 /** A section's first line: `[plugins."io.containerd.grpc.v1.cri".registry]`. */

@@ -2,6 +2,7 @@
 // that must not apply is commented out. The file is therefore the only source of the operator's text. See operator-text.ts.
 
 import { createHash, hash } from 'node:crypto'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { isObject } from '../../base/core/is-object.ts'
 import { addressOf, type HostEntry, type RegistryHosts } from './host-entry.ts'
 import { isTlsStart, tlsText } from './hosts-pem.ts'
@@ -196,23 +197,19 @@ export function beforeOf(text: string): HostsBefore {
 }
 
 export function recordOf(text: string): HostsRecord | undefined {
-  try {
-    const record: unknown = JSON.parse(headerValue(text, recordPrefix) ?? '')
-    if (!isObject(record) || typeof record.hash !== 'string') return undefined
-    const string = (value: unknown) => (typeof value === 'string' ? value : undefined)
-    return {
-      directory: string(record.directory) ?? '',
-      hash: record.hash,
-      mode: Number.isInteger(record.mode) ? Number(record.mode) & 0o777 : undefined,
-      isLink: record.isLink === true,
-      from: string(record.from),
-      derived: record.derived === 'nothing' || record.derived === 'folder' ? record.derived : undefined,
-      hasByteOrderMark: record.hasByteOrderMark === true,
-      lacksFinalNewline: record.lacksFinalNewline === true,
-      node: string(record.node),
-    }
-  } catch {
-    return undefined
+  const record: unknown = ignoreErrors(() => JSON.parse(headerValue(text, recordPrefix) ?? ''))
+  if (!isObject(record) || typeof record.hash !== 'string') return undefined
+  const string = (value: unknown) => (typeof value === 'string' ? value : undefined)
+  return {
+    directory: string(record.directory) ?? '',
+    hash: record.hash,
+    mode: Number.isInteger(record.mode) ? Number(record.mode) & 0o777 : undefined,
+    isLink: record.isLink === true,
+    from: string(record.from),
+    derived: record.derived === 'nothing' || record.derived === 'folder' ? record.derived : undefined,
+    hasByteOrderMark: record.hasByteOrderMark === true,
+    lacksFinalNewline: record.lacksFinalNewline === true,
+    node: string(record.node),
   }
 }
 

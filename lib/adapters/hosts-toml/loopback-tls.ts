@@ -4,7 +4,7 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { certificatesOf, readClientTls } from '../../base/config/pem-files.ts'
 import type { TrustFiles } from '../../base/core/config.ts'
-import { StarlingError } from '../../base/core/errors.ts'
+import { ignoreErrors, StarlingError } from '../../base/core/errors.ts'
 
 /**
  * Returns the PEM blocks of a loopback certificate, its chain, the server CA and its key. Containerd takes the first certificate as the
@@ -42,9 +42,6 @@ const textOf = (certificates: readonly X509Certificate[]) => certificates.map(St
 
 /** Whether containerd can load the blocks. */
 function isUsable(tls: string): boolean {
-  try {
-    return tls.startsWith('-----BEGIN') && new X509Certificate(tls).checkPrivateKey(createPrivateKey(tls))
-  } catch {
-    return false
-  }
+  const hasOwnKey = () => new X509Certificate(tls).checkPrivateKey(createPrivateKey(tls))
+  return tls.startsWith('-----BEGIN') && ignoreErrors(hasOwnKey) === true
 }

@@ -1,5 +1,6 @@
 // Recovers the operator's text from a generated hosts.toml, with every edit made since. It reverses `renderContent`.
 
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { isDeepStrictEqual } from 'node:util'
 import { isObject } from '../../base/core/is-object.ts'
 import { addressOf } from './host-entry.ts'
@@ -193,11 +194,7 @@ function overwrittenHeaders(
 }
 
 function decoded(json: string): string {
-  try {
-    return String(JSON.parse(json))
-  } catch {
-    return json
-  }
+  return ignoreErrors(() => String(JSON.parse(json))) ?? json
 }
 
 /**

@@ -3,6 +3,7 @@
 
 import { isDeepStrictEqual } from 'node:util'
 import { parse, stringify } from 'smol-toml'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { isObject } from '../../base/core/is-object.ts'
 
 export type TomlTable = Readonly<Record<string, unknown>>
@@ -41,11 +42,7 @@ const unportable = /\\[ex]|-----(?:BEGIN|END) /
 
 /** Returns plain objects, or undefined if the syntax is invalid. */
 export function parseToml(text: string): TomlTable | undefined {
-  try {
-    return structuredClone(parse(text))
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => structuredClone(parse(text)))
 }
 
 /** The path of the table that a line opens, if it is a header. */

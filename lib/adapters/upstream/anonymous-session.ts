@@ -1,5 +1,6 @@
 import type { OutgoingHttpHeaders } from 'node:http'
 import type { SecureContext } from 'node:tls'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
@@ -251,11 +252,7 @@ export function tokenUrl(response: AnonymousResponse, repository?: string): URL 
 /** Returns undefined for a refusal, a login page or any other response without a token. */
 function tokenOf({ status, body }: HttpResponse): string | undefined {
   if (status !== 200) return undefined
-  try {
-    const document = JSON.parse(body?.toString() ?? '') as Record<string, unknown>
-    const token = document.access_token || document.token
-    return typeof token === 'string' && /^[\x21-\x7e]+$/.test(token) ? token : undefined
-  } catch {
-    return undefined
-  }
+  const document = ignoreErrors(() => JSON.parse(body?.toString() ?? ''))
+  const token: unknown = document?.access_token || document?.token
+  return typeof token === 'string' && /^[\x21-\x7e]+$/.test(token) ? token : undefined
 }

@@ -1,3 +1,4 @@
+import { ignoreErrors } from '../core/errors.ts'
 import { isDigest } from '../core/digest.ts'
 import type { ImageTarget, StoredBlob } from '../core/image-writer.ts'
 import { isObject } from '../core/is-object.ts'
@@ -25,11 +26,7 @@ const layerTypes = {
 
 /** Returns undefined for invalid UTF-8 or JSON. */
 export function parseJson(bytes: Uint8Array): unknown {
-  try {
-    return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes)))
 }
 
 export const encodeJson = (value: unknown) => Buffer.from(JSON.stringify(value))

@@ -2,7 +2,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { constants } from 'node:fs'
 import { open } from 'node:fs/promises'
 import type { TrustFiles } from '../core/config.ts'
-import { systemErrorCode } from '../core/errors.ts'
+import { ignoreErrors, systemErrorCode } from '../core/errors.ts'
 
 /** PEM paths, absolute or relative to the hosts.toml. A single file contains both certificate and key. */
 export type ClientFiles = readonly [cert: string] | readonly [cert: string, key: string]
@@ -75,11 +75,7 @@ async function readPem(path: string): Promise<{ readonly text: string } | PemPro
 
 /** The valid certificates among the blocks of a PEM file. */
 export function certificatesOf(text: string): X509Certificate[] {
-  return (text.match(certificate) ?? []).flatMap((block) => {
-    try {
-      return [new X509Certificate(block)]
-    } catch {
-      return []
-    }
-  })
+  return (text.match(certificate) ?? []).flatMap(
+    (block) => ignoreErrors(() => new X509Certificate(block)) ?? [],
+  )
 }

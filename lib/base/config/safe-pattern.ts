@@ -1,3 +1,5 @@
+import { ignoreErrors } from '../core/errors.ts'
+
 /** The maximum length of a reference: host, repository and tag. */
 const maxSubjectLength = 640
 export const maxPatternLength = 256
@@ -43,11 +45,7 @@ function quantifierAt(pattern: string, at: number): { length: number; ways: numb
 export function patternProblem(pattern: string): string | undefined {
   if (pattern === '') return 'it is empty and would match everything'
   if (pattern.length > maxPatternLength) return `it is longer than ${maxPatternLength} characters`
-  try {
-    new RegExp(pattern)
-  } catch {
-    return 'it is not a valid regular expression'
-  }
+  if (ignoreErrors(() => new RegExp(pattern)) === undefined) return 'it is not a valid regular expression'
   const groups: PatternCost[] = []
   let current: PatternCost = { choices: 1, bars: 0 }
   let at = 0

@@ -140,3 +140,12 @@ export function connectionProblem(error: unknown): string {
 export function ignoreMissing(error: unknown): undefined {
   if (systemErrorCode(error) !== 'ENOENT') throw error
 }
+
+/** Returns the result of a synchronous call, or undefined if it throws. */
+export function ignoreErrors<T>(call: () => T): T | undefined {
+  try {
+    return call()
+  } catch {
+    return undefined
+  }
+}

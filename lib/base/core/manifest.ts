@@ -1,3 +1,4 @@
+import { ignoreErrors } from './errors.ts'
 import { type Digest, isDigest } from './digest.ts'
 import { isObject } from './is-object.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from './media-types.ts'
@@ -26,12 +27,9 @@ function childrenOf(list: readonly unknown[]): Required<Omit<ParsedManifest, 'me
 /** Parses an OCI or Docker schema 2 manifest or index. Returns undefined for any other data. */
 export function parseManifest(bytes: Uint8Array): ParsedManifest | undefined {
   if (bytes.length === 0 || bytes.length > maxManifestSizeBytes || bytes[0] !== 0x7b) return undefined
-  let document: unknown
-  try {
-    document = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
-  } catch {
-    return undefined
-  }
+  const document: unknown = ignoreErrors(() =>
+    JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes)),
+  )
   if (!isObject(document)) return undefined
   const declared =
     typeof document.mediaType === 'string' && isManifestMediaType(document.mediaType)

@@ -1,6 +1,6 @@
 import { createPublicKey, hash, type KeyObject } from 'node:crypto'
 import { base58btc } from 'multiformats/bases/base58'
-import { StarlingError } from './errors.ts'
+import { ignoreErrors, StarlingError } from './errors.ts'
 
 /**
  * A libp2p PeerId of an Ed25519 identity in its base58btc form, `12D3KooW…` (libp2p peer-ids specification).
@@ -24,12 +24,7 @@ export function peerIdFromPublicKey(publicKey: Uint8Array): PeerId {
 
 /** @throws StarlingError WIRE_MALFORMED where the text is not the PeerId of an Ed25519 identity */
 export function publicKeyFromPeerId(peerId: string): Uint8Array {
-  let bytes: Uint8Array | undefined
-  try {
-    bytes = peerId.length > 100 ? undefined : base58btc.baseDecode(peerId)
-  } catch {
-    bytes = undefined
-  }
+  const bytes = peerId.length > 100 ? undefined : ignoreErrors(() => base58btc.baseDecode(peerId))
   if (bytes?.length !== 38 || !prefix.every((byte, index) => bytes[index] === byte)) {
     const shown = JSON.stringify(peerId.slice(0, 100))
     throw new StarlingError('WIRE_MALFORMED', `${shown} is not the PeerId of an Ed25519 identity`)
@@ -38,11 +33,7 @@ export function publicKeyFromPeerId(peerId: string): Uint8Array {
 }
 
 export function isPeerId(text: string): text is PeerId {
-  try {
-    return publicKeyFromPeerId(text).length > 0
-  } catch {
-    return false
-  }
+  return ignoreErrors(() => publicKeyFromPeerId(text)) !== undefined
 }
 
 /** The first 8 bytes of the SHA-256 of the public key, as hex: names a node in compact rumours. */

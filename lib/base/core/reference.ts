@@ -1,5 +1,5 @@
 import { type Digest, isDigest } from './digest.ts'
-import { StarlingError } from './errors.ts'
+import { ignoreErrors, StarlingError } from './errors.ts'
 
 /** A parsed image name: `registry/repository[:tag][@digest]` (distribution reference grammar). */
 export interface Reference {
@@ -54,11 +54,7 @@ export function parseReference(name: string): Reference {
  * Returns undefined for other names, such as `sha256:…`.
  */
 export function parseStoredName(name: string): Reference | undefined {
-  try {
-    return parse(name, () => true)
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => parse(name, () => true))
 }
 
 function parse(name: string, hasHost: (first: string) => boolean): Reference {
@@ -96,11 +92,7 @@ function parse(name: string, hasHost: (first: string) => boolean): Reference {
 
 /** Like `parseReference`, but undefined if the name is not a reference. */
 export function tryParseReference(name: string): Reference | undefined {
-  try {
-    return parseReference(name)
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => parseReference(name))
 }
 
 type ReferenceParts = Omit<Reference, 'digest'> & Partial<Pick<Reference, 'digest'>>

@@ -2,14 +2,11 @@
 
 import { readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
+import { ignoreErrors } from '../core/errors.ts'
 
 /** These files live in the kernel, so a read cannot hang. Through the thread pool, it would wake the main thread five times. */
 async function read(file: string): Promise<string> {
-  try {
-    return readFileSync(file, 'utf8')
-  } catch {
-    return ''
-  }
+  return ignoreErrors(() => readFileSync(file, 'utf8')) ?? ''
 }
 
 /**

@@ -15,7 +15,7 @@ import {
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { advice } from '../core/advice.ts'
-import { describeError, StarlingError, systemErrorCode } from '../core/errors.ts'
+import { describeError, ignoreErrors, StarlingError, systemErrorCode } from '../core/errors.ts'
 import { processState } from './process-state.ts'
 
 /** A killed owner gets this long to end, because it holds its ports until then. */
@@ -44,17 +44,13 @@ async function describeSelf(): Promise<Owner> {
 }
 
 function parseOwner(text: string): Owner | undefined {
-  try {
-    const value = JSON.parse(text) as Partial<Owner> | null
-    return typeof value?.pid === 'number' &&
-      typeof value.startTicks === 'string' &&
-      typeof value.bootId === 'string' &&
-      typeof value.pidNamespace === 'string'
-      ? (value as Owner)
-      : undefined
-  } catch {
-    return undefined
-  }
+  const value = ignoreErrors(() => JSON.parse(text) as Partial<Owner> | null)
+  return typeof value?.pid === 'number' &&
+    typeof value.startTicks === 'string' &&
+    typeof value.bootId === 'string' &&
+    typeof value.pidNamespace === 'string'
+    ? (value as Owner)
+    : undefined
 }
 
 /**

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs'
+import { ignoreErrors } from '../core/errors.ts'
 
 /** `PF_EXITING` among a task's flags, and SIGKILL among its pending signals. */
 const [exitingFlag, killBit] = [0x4, 1 << 8]
@@ -15,11 +16,7 @@ export interface ProcessState {
 
 /** Undefined if this process cannot see one with that ID. */
 export function processState(pid: number): ProcessState | undefined {
-  try {
-    return parseProcessState(readFileSync(`/proc/${pid}/stat`, 'latin1'))
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => parseProcessState(readFileSync(`/proc/${pid}/stat`, 'latin1')))
 }
 
 /** @param stat in the format of proc_pid_stat(5) */

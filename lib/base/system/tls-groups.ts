@@ -1,4 +1,5 @@
 import { createSecureContext } from 'node:tls'
+import { ignoreErrors } from '../core/errors.ts'
 
 const classicGroups = 'X25519:P-256:P-384:P-521'
 
@@ -11,10 +12,5 @@ export const ecdhCurve: string =
   [`X25519MLKEM768:${classicGroups}`, classicGroups].find(isSupported) ?? 'auto'
 
 function isSupported(groups: string): boolean {
-  try {
-    createSecureContext({ ecdhCurve: groups })
-    return true
-  } catch {
-    return false
-  }
+  return ignoreErrors(() => createSecureContext({ ecdhCurve: groups })) !== undefined
 }

@@ -1,3 +1,4 @@
+import { ignoreErrors } from '../../base/core/errors.ts'
 import type { BroadcastValidation } from '../../base/core/messaging.ts'
 import { type PeerId, peerIdFromPublicKey } from '../../base/core/peer-id.ts'
 import type { CatalogContext, MirroredRegistry } from './context.ts'
@@ -63,7 +64,7 @@ export class CatalogReceiver {
     if (message.length > maxDeltaSizeBytes) return 'too-large'
     const mirrored = this.#context.registries.get(registry)
     if (mirrored === undefined) return 'not-mirrored'
-    const delta = decodeOr(message)
+    const delta = ignoreErrors(() => decodeDelta(message)) ?? 'malformed'
     if (typeof delta === 'string') return delta
     if (delta.registry !== registry) return 'wrong-topic'
     const origin = peerIdFromPublicKey(delta.origin)
@@ -93,13 +94,5 @@ export class CatalogReceiver {
       this.#syncSchedule.behind(mirrored, from)
     }
     return outcome
-  }
-}
-
-function decodeOr(message: Uint8Array): Delta | 'reserved' | 'malformed' {
-  try {
-    return decodeDelta(message)
-  } catch {
-    return 'malformed'
   }
 }

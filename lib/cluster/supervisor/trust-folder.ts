@@ -4,7 +4,7 @@ import { basename, join } from 'node:path'
 import { joinedTrustFolder, trustFileNames } from '../../base/config/trust-files.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { CredentialSet } from '../../base/core/credentials.ts'
-import { describeError, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { describeError, ignoreErrors, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { readCertificates, subjectOf } from '../trust/certificate-chain.ts'
 import { makeCertificateKey } from '../trust/certificate-key.ts'
 import { commonNameOf } from '../trust/common-name.ts'
@@ -93,12 +93,7 @@ export async function storedIdentity(
 }
 
 function parses(parse: (pem: string) => unknown, pem: string): boolean {
-  try {
-    parse(pem)
-    return true
-  } catch {
-    return false
-  }
+  return ignoreErrors(() => parse(pem)) !== undefined
 }
 
 /**

@@ -1,3 +1,4 @@
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { createHash, X509Certificate } from 'node:crypto'
 import { extensionIds, readCertificateExtensions } from './certificate-extensions.ts'
 import { keyProblemOf } from './key-signature.ts'
@@ -31,11 +32,7 @@ export function readCertificates(pem: string): X509Certificate[] {
 
 /** Like `readCertificates`, but empty if the text is invalid. */
 export function certificatesIn(pem = ''): X509Certificate[] {
-  try {
-    return readCertificates(pem)
-  } catch {
-    return []
-  }
+  return ignoreErrors(() => readCertificates(pem)) ?? []
 }
 
 /**
@@ -88,13 +85,7 @@ export function subjectOf(certificate: X509Certificate): string {
 export function isNamedBy(leaf: X509Certificate, name: string): boolean {
   const checks = [() => leaf.checkHost(name), () => leaf.checkIP(name)]
   // OpenSSL throws if the argument is not a well-formed host name or IP address.
-  return checks.some((check) => {
-    try {
-      return check() !== undefined
-    } catch {
-      return false
-    }
-  })
+  return checks.some((check) => ignoreErrors(check) !== undefined)
 }
 
 export const isSelfSigned = memoized((certificate) => isIssuedBy(certificate, certificate))

@@ -2,6 +2,7 @@ import { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import type { BootKeyKind } from '../../base/core/boot-entry.ts'
 import type { Revocation } from '../../base/core/credentials.ts'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { loopbackCommonName } from '../../base/core/loopback-name.ts'
 import { clientAuthUsage, readCertificates, subjectOf } from './certificate-chain.ts'
 import { isServerCertificate } from './certificate-role.ts'
@@ -125,7 +126,8 @@ export class ClientCheck {
     if (this.#trust().kubeletsOnly === true && kubeletOf(certificate) === undefined) {
       return refuse('the client certificate was not issued to a kubelet')
     }
-    const bearer = readBearer(certificate)
+    // OpenSSL accepts malformed fields that it does not use.
+    const bearer = ignoreErrors(() => bearerOf(certificate))
     if (bearer === undefined) return refuse('the names in the client certificate cannot be read')
     if (isRevokedBearer(Object.values(this.#revocations ?? []), bearer)) {
       return refuse(`the node ${bearer.name} was revoked`, true)
@@ -151,15 +153,6 @@ export class ClientCheck {
       certificate = issuer
     }
     return false
-  }
-}
-
-/** Returns undefined if the names cannot be parsed. OpenSSL accepts malformed fields that it does not use. */
-function readBearer(certificate: X509Certificate): Bearer | undefined {
-  try {
-    return bearerOf(certificate)
-  } catch {
-    return undefined
   }
 }
 

@@ -2,7 +2,7 @@ import { createCipheriv, createDecipheriv, hash, type KeyObject, sign, verify } 
 import type { LRUCache } from 'lru-cache'
 import { evictOldest } from '../../base/core/bounded.ts'
 import type { Keyring, Psk } from '../../base/core/credentials.ts'
-import { StarlingError } from '../../base/core/errors.ts'
+import { ignoreErrors, StarlingError } from '../../base/core/errors.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { maxDatagramSizeBytes } from '../../base/core/messaging.ts'
 import { type PeerId, peerIdFromPublicKey } from '../../base/core/peer-id.ts'
@@ -238,7 +238,7 @@ export class DatagramOpener {
 
 /** Returns the body of a signed datagram's content, or undefined if the signature is not the sender's. */
 function verifiedBody(sender: Sender, datagram: Buffer, content: Buffer): Buffer | undefined {
-  sender.publicKey ??= publicKeyOf(readHeader(datagram).publicKey)
+  sender.publicKey ??= ignoreErrors(() => ed25519PublicKey(readHeader(datagram).publicKey))
   const signature = content.subarray(0, ed25519SignatureSizeBytes)
   const body = content.subarray(ed25519SignatureSizeBytes)
   const signed = signedText(datagram.subarray(0, headerSizeBytes), body)
@@ -266,14 +266,6 @@ function decrypt(datagram: Buffer, key: Buffer): Buffer | undefined {
   try {
     decipher.final()
     return opened
-  } catch {
-    return undefined
-  }
-}
-
-function publicKeyOf(raw: Uint8Array): KeyObject | undefined {
-  try {
-    return ed25519PublicKey(raw)
   } catch {
     return undefined
   }

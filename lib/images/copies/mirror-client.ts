@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent } from 'node:https'
 import type { Readable } from 'node:stream'
 import { readAtMost } from '../../base/core/bounded.ts'
-import { describeError, StarlingError } from '../../base/core/errors.ts'
+import { describeError, StarlingError, ignoreErrors } from '../../base/core/errors.ts'
 import { fromStarlingHeader } from '../../base/core/mirror-header.ts'
 import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { httpRequest } from '../../base/system/http-request.ts'
@@ -125,12 +125,8 @@ async function reasonOf(message: IncomingMessage): Promise<string> {
   const header = message.headers['starling-reason']
   const body = await readAtMost(message, maxErrorBytes).catch(() => undefined)
   if (typeof header === 'string' && header !== '') return header
-  try {
-    const { errors } = JSON.parse(body?.toString() ?? '') as { errors?: { message?: unknown }[] }
-    const serverMessage = errors?.[0]?.message
-    if (typeof serverMessage === 'string') return serverMessage.replace(/^starling: /, '')
-  } catch {
-    // The body is not an OCI error document.
-  }
+  // The body need not be an OCI error document.
+  const serverMessage: unknown = ignoreErrors(() => JSON.parse(body?.toString() ?? '').errors[0].message)
+  if (typeof serverMessage === 'string') return serverMessage.replace(/^starling: /, '')
   return `the mirror responded with status ${message.statusCode}`
 }

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import type { ImportProgress } from '../../base/archive/import-archive.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
-import { describeError } from '../../base/core/errors.ts'
+import { describeError, ignoreErrors } from '../../base/core/errors.ts'
 import type { ImportView } from '../../base/core/ops-view.ts'
 import { parsePlatform } from '../../base/core/platform.ts'
 import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
@@ -305,9 +305,5 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
 
 /** Returns undefined if the configuration provides no usable local mirror. */
 function mirrorOf(config: NodeConfig): MirrorAddress | undefined {
-  try {
-    return mirrorAddress(config)
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => mirrorAddress(config))
 }

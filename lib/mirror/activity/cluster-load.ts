@@ -1,3 +1,4 @@
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { hash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ClusterActivityView, PullsView } from '../../base/core/activity-view.ts'
@@ -337,9 +338,5 @@ async function sendInBatches(datagrams: DatagramTransport, peers: readonly Membe
 }
 
 function decode(body: Uint8Array): LoadMessage | undefined {
-  try {
-    return decodeLoadMessage(body)
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => decodeLoadMessage(body))
 }

@@ -1,3 +1,4 @@
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { createLru } from '../../base/core/lru.ts'
 import {
   type DatagramTransport,
@@ -133,12 +134,7 @@ export class FlightTransport {
   }
 
   #received(from: PeerId, body: Uint8Array): void {
-    let message: FlightMessage | undefined
-    try {
-      message = decodeFlightMessage(body)
-    } catch {
-      message = undefined
-    }
+    const message = ignoreErrors(() => decodeFlightMessage(body))
     // The released label value for a status is `word`.
     const type = message?.type === 'status' ? 'word' : (message?.type ?? 'unusable')
     this.#parts.metrics.count('starling_flight_messages_total', { type })

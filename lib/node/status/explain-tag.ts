@@ -5,6 +5,7 @@ import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { isMirrored, isShareable } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import type { StepCode } from '../../base/core/explain-codes.ts'
 import type { WhereView } from '../../base/core/ops-view.ts'
 import { formatReference, type Reference } from '../../base/core/reference.ts'
@@ -40,7 +41,7 @@ export function explainRule(reference: Reference, { config, registries, mirrors 
     )
   }
   const rewrites = rewritesOfMirror(registries, registry, mirrorUrl(config.registry.listen)) ?? []
-  const rewrite = rewrites.find(({ pattern }) => matchesName(pattern, repository))
+  const rewrite = rewrites.find(({ pattern }) => ignoreErrors(() => new RegExp(pattern).test(repository)))
   if (rewrite !== undefined) {
     const { pattern, replacement, place } = rewrite
     const where = place === undefined ? registries.file : `${registries.file}:${place.line}`
@@ -51,14 +52,6 @@ export function explainRule(reference: Reference, { config, registries, mirrors 
     )
   }
   return stepOf('good', 'mirrored', `${registry} is mirrored, and no pattern of excludeReferences matches`)
-}
-
-function matchesName(pattern: string, repository: string): boolean {
-  try {
-    return new RegExp(pattern).test(repository)
-  } catch {
-    return false
-  }
 }
 
 /** Begins the resolution of a tag as containerd's first request would. Undefined unless `resolveTags` is `current`. */

@@ -5,7 +5,7 @@ import { lstat, mkdir, readFile, realpath } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { StarlingError, systemErrorCode, ignoreErrors } from '../../base/core/errors.ts'
 import { packageFileUrl } from '../../base/system/program-files.ts'
 import { replaceFile } from '../../base/system/replace-file.ts'
 import { type Distribution, type MachineFacts, type PlannedFile, type Program, ports } from './plan.ts'
@@ -178,12 +178,9 @@ export async function readFatalReason(fromMs: number): Promise<string | undefine
 /** Returns the reason in the last fatal log entry, unless that entry is older than `fromMs`. */
 export function fatalReason(journal: string, fromMs: number): string | undefined {
   for (const line of journal.split('\n').toReversed()) {
-    try {
-      const { fatal, time, reason } = JSON.parse(line) as { fatal?: boolean; time: string; reason: string }
-      if (fatal === true) return Date.parse(time) >= fromMs ? reason : undefined
-    } catch {
-      // The journal also contains plain-text lines from systemd.
-    }
+    // The journal also contains plain-text lines from systemd.
+    const { fatal, time, reason } = ignoreErrors(() => JSON.parse(line)) ?? {}
+    if (fatal === true) return Date.parse(time) >= fromMs ? reason : undefined
   }
   return undefined
 }

@@ -1,5 +1,6 @@
 import { type ChunkMap, decodeChunkMap, maxChunkMapSizeBytes } from '../../../base/core/chunk-map.ts'
 import type { Digest } from '../../../base/core/digest.ts'
+import { ignoreErrors } from '../../../base/core/errors.ts'
 import type { Candidate, CandidatePeer } from '../../../base/core/lookup.ts'
 import type { PeerBody, PeerClient } from '../peers/peer-client.ts'
 
@@ -42,11 +43,7 @@ export async function askForMap(
   const path = `${question.path}&${chunkMapQuery}${needsPieces ? '' : '&pieces=0'}${mayHash ? '' : '&hash=0'}`
   const bytes = await askForBytes({ ...question, path }, undefined, maxMapSizeBytes)
   if (bytes === undefined || bytes === 'missing') return bytes
-  try {
-    return decodeChunkMap(bytes, digest, needsPieces)
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => decodeChunkMap(bytes, digest, needsPieces))
 }
 
 /** Fetches the bytes from `start` up to but excluding `end`. Undefined on failure. Never rejects. */

@@ -2,6 +2,7 @@ import { open } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { RegistriesPlan } from '../../../base/config/registries-file.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
+import { ignoreErrors } from '../../../base/core/errors.ts'
 import { withoutSecrets } from '../../../base/core/secret-text.ts'
 
 /** Shorter secrets are not redacted because they would match ordinary words. */
@@ -15,11 +16,7 @@ function passwordsIn(url: string): string[] {
   const [, userInfo] = /^(?:[a-z][a-z0-9+.-]*:\/\/)?([^/]*)@/i.exec(url) ?? []
   if (userInfo === undefined) return []
   const password = userInfo.slice(userInfo.indexOf(':') + 1)
-  try {
-    return [password, decodeURIComponent(password)]
-  } catch {
-    return [password]
-  }
+  return [password, ignoreErrors(() => decodeURIComponent(password)) ?? password]
 }
 
 function passwordsOf({ hosts, entries }: RegistriesPlan): string[] {

@@ -4,6 +4,7 @@ import { isBootOnly } from '../../../adapters/hosts-toml/boot-hosts.ts'
 import { readHosts } from '../../../adapters/hosts-toml/hosts-folder.ts'
 import { hostOfFolder, type PreviousHosts, previousHosts } from '../../../adapters/hosts-toml/hosts-lookup.ts'
 import { isK3sCertsDir } from '../../../adapters/hosts-toml/k3s-rules.ts'
+import { ignoreErrors } from '../../../base/core/errors.ts'
 
 /** Linux's limit for one path. */
 const maxLinks = 40
@@ -13,7 +14,8 @@ export function onHost(root: string, path: string): string {
   const rest = path.split('/')
   let resolved = '/'
   for (let links = 0, name = rest.shift(); name !== undefined; name = rest.shift()) {
-    const target = links < maxLinks ? linkTarget(join(root, join(resolved, name))) : undefined
+    const target =
+      links < maxLinks ? ignoreErrors(() => readlinkSync(join(root, join(resolved, name)))) : undefined
     if (target === undefined) resolved = join(resolved, name)
     else {
       links += 1
@@ -22,14 +24,6 @@ export function onHost(root: string, path: string): string {
     }
   }
   return join(root, resolved)
-}
-
-function linkTarget(path: string): string | undefined {
-  try {
-    return readlinkSync(path)
-  } catch {
-    return undefined
-  }
 }
 
 /**
