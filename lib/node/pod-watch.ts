@@ -1,6 +1,7 @@
 // Keeps a pod able to start again without a registry: its images stay on the node, and a missing program is reported.
 
 import { createHash } from 'node:crypto'
+import { addAbortListener } from 'node:events'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { PodName } from '../adapters/stores/containerd/pod-pins.ts'
@@ -75,29 +76,23 @@ export function createPodWatch({ store, env, log }: PodWatchOptions): PodWatch {
     const { pinPodImages, restorePodImage } = await import('../adapters/stores/containerd/pod-pins.ts')
     const { readStartupImages } = await import('../adapters/kubernetes/startup-images.ts')
     if (stopped.signal.aborted) return
-    const client = new ContainerdClient(socket)
-    const close = () => client.close()
-    stopped.signal.addEventListener('abort', close)
+    using client = new ContainerdClient(socket)
+    using _ = addAbortListener(stopped.signal, () => client.close())
     const pin = async () => {
       const missing = await pinPodImages(client, pod)
       imageProblems = missing.map(missingImageProblem)
       startupImages = (await readStartupImages(client, pod)).names.map(canonicalName)
       return missing
     }
-    try {
-      const pullable = (await pin()).filter((image) => !isDigest(image))
-      for (const image of pullable) {
-        await restorePodImage(client, image, AbortSignal.timeout(pullTimeoutMs)).then(
-          () => log.info({ image }, "pulled an image of Starling's pod again, because it was deleted"),
-          (error) =>
-            log.debug({ image, error: describeError(error) }, "cannot pull an image of Starling's pod"),
-        )
-      }
-      if (pullable.length > 0) await pin()
-    } finally {
-      stopped.signal.removeEventListener('abort', close)
-      close()
+    const pullable = (await pin()).filter((image) => !isDigest(image))
+    for (const image of pullable) {
+      await restorePodImage(client, image, AbortSignal.timeout(pullTimeoutMs)).then(
+        () => log.info({ image }, "pulled an image of Starling's pod again, because it was deleted"),
+        (error) =>
+          log.debug({ image, error: describeError(error) }, "cannot pull an image of Starling's pod"),
+      )
     }
+    if (pullable.length > 0) await pin()
   }
 
   function checkImagesSoon(): void {

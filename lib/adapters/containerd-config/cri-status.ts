@@ -1,5 +1,4 @@
-import { Client, credentials } from '@grpc/grpc-js'
-import { callBounds } from '../stores/containerd/client.ts'
+import { ContainerdClient } from '../stores/containerd/client.ts'
 import { methodOf } from '../stores/containerd/protocol.ts'
 import { type ConfigFile, criPlugins, type Table, table } from './cri-settings.ts'
 
@@ -12,27 +11,11 @@ export async function askCriSettings(socket: string): Promise<ConfigFile | undef
     'runtime.v1.RuntimeService',
     'Status',
   )
-  const client = new Client(`unix:${socket}`, credentials.createInsecure(), {
-    'grpc.max_receive_message_length': callBounds.maxMessageBytes,
-    'grpc.use_local_subchannel_pool': 1,
-  })
-  try {
-    const { info } = await new Promise<{ info: Readonly<Record<string, string>> }>((resolve, reject) =>
-      client.makeUnaryRequest(
-        Status.path,
-        Status.requestSerialize,
-        Status.responseDeserialize,
-        { verbose: true },
-        { deadline: Date.now() + callBounds.unaryTimeoutMs },
-        (error, answer) => (answer === undefined ? reject(error) : resolve(answer)),
-      ),
-    )
-    return settingsFile(JSON.parse(info.config ?? '{}'))
-  } catch {
-    return undefined
-  } finally {
-    client.close()
-  }
+  using client = new ContainerdClient(socket)
+  return await client
+    .unary(Status, { verbose: true }, undefined)
+    .then(({ info }) => settingsFile(JSON.parse(info.config ?? '{}')))
+    .catch(() => undefined)
 }
 
 /** Converts the JSON configuration from CRI's Status call to the equivalent config.toml. */

@@ -31,6 +31,7 @@ declare module 'tar-stream' {
 
   export interface TarPack extends AsyncIterable<Uint8Array> {
     entry(header: TarHeader, done: (error?: Error | null) => void): TarEntry
+    entry(header: TarHeader, content: Uint8Array): TarEntry
     finalize(): void
     destroy(error?: Error): void
   }

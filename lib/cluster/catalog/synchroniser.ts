@@ -1,5 +1,6 @@
 import { rpcProtocols } from '../../base/core/messaging.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
+import { TaskQueue } from '../../base/system/task-queue.ts'
 import type { CatalogContext, MirroredRegistry } from './context.ts'
 import { installFetched } from './install-fetched.ts'
 import type { CatalogPublisher } from './publisher.ts'
@@ -34,8 +35,8 @@ export type SyncOutcome = 'equal' | 'updated' | 'not-mirrored' | 'unusable'
 export class CatalogSynchroniser {
   readonly #context: CatalogContext
   readonly #publisher: CatalogPublisher
-  #running = 0
-  readonly #waiting: (() => void)[] = []
+  /** Limits concurrency, because each exchange may buffer a large response. */
+  readonly #exchanges = new TaskQueue(maxConcurrent)
 
   constructor(context: CatalogContext, publisher: CatalogPublisher) {
     this.#context = context
@@ -47,7 +48,7 @@ export class CatalogSynchroniser {
    * @throws StarlingError PEER_UNREACHABLE, FRAME_TOO_LARGE, WIRE_MALFORMED
    */
   compare(mirrored: MirroredRegistry, peer: PeerId, answering: boolean): Promise<SyncOutcome> {
-    return this.#limited(async () => {
+    return this.#exchanges.run(async () => {
       const request = {
         kind: 'compare',
         registry: mirrored.name,
@@ -127,17 +128,5 @@ export class CatalogSynchroniser {
       timeoutMs,
       maxAnswerSizeBytes,
     })
-  }
-
-  /** Limits concurrency, because each exchange may buffer a large response. */
-  async #limited<T>(work: () => Promise<T>): Promise<T> {
-    while (this.#running >= maxConcurrent) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    this.#running += 1
-    try {
-      return await work()
-    } finally {
-      this.#running -= 1
-      this.#waiting.shift()?.()
-    }
   }
 }

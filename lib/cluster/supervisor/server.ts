@@ -1,4 +1,5 @@
 import { constants } from 'node:crypto'
+import { once } from 'node:events'
 import { createServer, type Server, type ServerOptions } from 'node:https'
 import { type ConnectionBounds, unauthenticatedLimits } from '../../base/core/connection-limits.ts'
 import type { KeyPair } from '../../base/core/credentials.ts'
@@ -6,6 +7,7 @@ import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { type Endpoint, formatEndpoint, needsIpv6Only } from '../../base/core/peer.ts'
 import type { Clock, Logger, Metrics, Service, Subscribable } from '../../base/core/ports.ts'
 import { ConnectionGuard } from '../../base/system/connection-guard.ts'
+import { closeServer } from '../../base/system/http.ts'
 import { ThrottledLog } from '../../base/system/throttled-log.ts'
 import { ClientCheck } from '../trust/client-check.ts'
 import type { Identity } from '../trust/identity.ts'
@@ -112,13 +114,7 @@ export function createSupervisorServer(options: SupervisorServerOptions): Superv
   async function stop(): Promise<void> {
     unsubscribe?.()
     unsubscribe = undefined
-    const closing = servers.splice(0).map(
-      (server) =>
-        new Promise<void>((resolve) => {
-          server.close(() => resolve())
-          server.closeAllConnections()
-        }),
-    )
+    const closing = servers.splice(0).map(closeServer)
     guard.closeAll()
     await Promise.all(closing)
     await routes.close()
@@ -153,13 +149,8 @@ export function createSupervisorServer(options: SupervisorServerOptions): Superv
 
 async function listenOn(server: Server, endpoint: Endpoint, all: readonly Endpoint[]): Promise<void> {
   const ipv6Only = needsIpv6Only(endpoint, all)
-  await new Promise<void>((resolve, reject) => {
-    server.once('error', reject)
-    server.listen({ host: endpoint.host, port: endpoint.port, backlog: 511, ipv6Only }, () => {
-      server.off('error', reject)
-      resolve()
-    })
-  }).catch((cause: unknown) => {
+  server.listen({ host: endpoint.host, port: endpoint.port, backlog: 511, ipv6Only })
+  await once(server, 'listening').catch((cause: unknown) => {
     const where = formatEndpoint(endpoint)
     const code = systemErrorCode(cause)
     if (code === 'EADDRINUSE') {

@@ -17,11 +17,7 @@ export async function withImportLock<T>(
   work: () => Promise<T>,
 ): Promise<T> {
   const lock = await lockImports(dataDir, options)
-  try {
-    return await work()
-  } finally {
-    await lock.release()
-  }
+  return Promise.try(work).finally(() => lock.release())
 }
 
 /**

@@ -6,7 +6,7 @@ import { formatEndpoint } from '../../base/core/peer.ts'
 import type { Logger, Service } from '../../base/core/ports.ts'
 import { systemClock } from '../../base/system/clock.ts'
 import { ConnectionGuard } from '../../base/system/connection-guard.ts'
-import { createServer } from '../../base/system/http.ts'
+import { closeServer, createServer } from '../../base/system/http.ts'
 import { listenOnTcp } from './tls-listener.ts'
 
 export interface ProbeServerOptions {
@@ -68,11 +68,7 @@ export function createProbeServer({ view, listen, metrics, log }: ProbeServerOpt
       log.info({ listen: formatEndpoint(listen), metrics }, 'serving health probes over plain HTTP')
     },
     async stop() {
-      if (!server.listening) return
-      await new Promise<void>((resolve) => {
-        server.close(() => resolve())
-        server.closeAllConnections()
-      })
+      if (server.listening) await closeServer(server)
     },
   }
 }

@@ -24,13 +24,9 @@ export async function contentFacts(
   )
   const { probeSocket } = await import('../../adapters/stores/containerd/probe.ts')
   await probeSocket(store.socket)
-  const client = new ContainerdClient(store.socket)
-  try {
-    const exported = await client.contentPath()
-    const place = store.contentPath ?? exported ?? defaultContentPath
-    const isPending = place === exported && (await isNotCreatedYet(place))
-    return [place, isPending ? undefined : await folderProblem(place)]
-  } finally {
-    client.close()
-  }
+  using client = new ContainerdClient(store.socket)
+  const exported = await client.contentPath()
+  const place = store.contentPath ?? exported ?? defaultContentPath
+  const isPending = place === exported && (await isNotCreatedYet(place))
+  return [place, isPending ? undefined : await folderProblem(place)]
 }

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { constants } from 'node:os'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { RootLogger } from '../../base/system/logger.ts'
@@ -42,25 +43,21 @@ export async function runUntilSignal(options: RunOptions): Promise<number> {
   })
 
   const ending = new AbortController()
-  const asked = new Promise<void>((resolve) => {
-    let signals = 0
-    const onSignal = (signal: 'SIGTERM' | 'SIGINT') => {
-      signals += 1
-      if (signals > 1) {
-        log.warn({ signal }, 'received a second signal; exiting immediately')
-        exitNow(128 + constants.signals[signal])
-      }
-      log.info({ signal }, 'stopping the node')
-      ending.abort()
-      setTimeout(() => {
-        log.error({}, 'shutdown timed out; exiting')
-        exitNow(1)
-      }, options.graceMs + marginMs).unref()
-      resolve()
+  const asked = once(ending.signal, 'abort')
+  const onSignal = (signal: 'SIGTERM' | 'SIGINT') => {
+    if (ending.signal.aborted) {
+      log.warn({ signal }, 'received a second signal; exiting immediately')
+      exitNow(128 + constants.signals[signal])
     }
-    process.on('SIGTERM', onSignal)
-    process.on('SIGINT', onSignal)
-  })
+    log.info({ signal }, 'stopping the node')
+    ending.abort()
+    setTimeout(() => {
+      log.error({}, 'shutdown timed out; exiting')
+      exitNow(1)
+    }, options.graceMs + marginMs).unref()
+  }
+  process.on('SIGTERM', onSignal)
+  process.on('SIGINT', onSignal)
   // Signal handlers do not keep the event loop alive, and an idle node may have no other handles.
   const alive = setInterval(() => {}, 2 ** 30)
   try {

@@ -1,23 +1,19 @@
+import { once } from 'node:events'
 import type { AddressInfo, Server } from 'node:net'
 import { advice } from '../../../base/core/advice.ts'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import { type Endpoint, formatEndpoint } from '../../../base/core/peer.ts'
 
 /** Binds a server to an address. @throws StarlingError PORT_IN_USE; CONFIG_INVALID where the machine does not have the address */
-export function bindAddress(
+export async function bindAddress(
   server: Server,
   endpoint: Endpoint,
   options: { reusePort: boolean; ipv6Only: boolean },
 ): Promise<Endpoint> {
-  return new Promise((resolve, reject) => {
-    const fail = (error: Error): void => reject(listenError(error, endpoint))
-    server.once('error', fail)
-    server.listen({ host: endpoint.host, port: endpoint.port, exclusive: true, ...options }, () => {
-      server.off('error', fail)
-      const address = server.address() as AddressInfo
-      resolve({ host: address.address, port: address.port })
-    })
-  })
+  server.listen({ host: endpoint.host, port: endpoint.port, exclusive: true, ...options })
+  await once(server, 'listening').catch((error: Error) => Promise.reject(listenError(error, endpoint)))
+  const address = server.address() as AddressInfo
+  return { host: address.address, port: address.port }
 }
 
 function listenError(error: Error, endpoint: Endpoint): Error {

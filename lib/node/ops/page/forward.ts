@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net'
 import { ConnectionSlots } from '../../../base/core/connection-slots.ts'
 import { systemClock } from '../../../base/system/clock.ts'
 import { limitConnections } from '../../../base/system/connection-guard.ts'
-import { createServer, request } from '../../../base/system/http.ts'
+import { closeServer, createServer, request } from '../../../base/system/http.ts'
 import { listenOnTcp } from '../tls-listener.ts'
 import { pageHeaders } from './serve.ts'
 
@@ -83,11 +83,7 @@ export async function forwardPage(socketPath: string, port: number): Promise<For
   return {
     port,
     url: `http://127.0.0.1:${port}/?token=${token}`,
-    async stop() {
-      const closed = new Promise((resolve) => server.close(resolve))
-      server.closeAllConnections()
-      await closed
-    },
+    stop: () => closeServer(server),
   }
 }
 

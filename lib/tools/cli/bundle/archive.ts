@@ -10,19 +10,9 @@ export async function archiveOf(
   mtime: Date,
 ): Promise<Uint8Array> {
   const archive = pack()
-  const feeding = (async () => {
-    for (const { name, text } of files) {
-      const bytes = Buffer.from(text)
-      const done = Promise.withResolvers<void>()
-      const header = { name: `${folder}/${name}`, size: bytes.length, mode: 0o600, mtime }
-      const entry = archive.entry(header, (error) => (error ? done.reject(error) : done.resolve()))
-      entry.write(bytes)
-      entry.end()
-      await done.promise
-    }
-    archive.finalize()
-  })()
+  for (const { name, text } of files)
+    archive.entry({ name: `${folder}/${name}`, mode: 0o600, mtime }, Buffer.from(text))
+  archive.finalize()
   const chunks = await Array.fromAsync(archive)
-  await feeding
   return promisify(gzip)(Buffer.concat(chunks))
 }

@@ -53,17 +53,15 @@ export function addImportCommand(program: Command, context: CliContext): void {
 async function importFiles(files: readonly string[], options: Options, context: CliContext): Promise<void> {
   const { readStoredName, readPlatformOption } = await import('../image-arguments.ts')
   const { pinWarning } = await import('../../../images/import/sharing.ts')
-  const { lockImports } = await import('../../../images/copies/lock.ts')
+  const { withImportLock } = await import('../../../images/copies/lock.ts')
   const { readConfig } = await import('../../../base/config/config-files.ts')
   const platform = readPlatformOption(options.platform)
   const name = options.name === undefined ? undefined : readStoredName(options.name)
   checkFiles(files, options)
   const config = await readConfig(options.config)
-  const lock = await lockImports(config.dataDir, {
-    onWait: () => context.note('waiting for another import to finish'),
-  })
+  const onWait = () => context.note('waiting for another import to finish')
   const results: Imported[] = []
-  try {
+  await withImportLock(config.dataDir, { onWait }, async () => {
     for (const file of files) {
       const line = createProgressLine(file === '-' ? standardInput : file)
       try {
@@ -82,9 +80,7 @@ async function importFiles(files: readonly string[], options: Options, context: 
         if (error instanceof Interrupted) break
       }
     }
-  } finally {
-    await lock.release()
-  }
+  })
   const hasImages = results.some(({ images }) => images.length > 0)
   const warning = hasImages ? await pinWarning(config.store) : undefined
   if (warning !== undefined) context.note(`warning: ${warning}`)

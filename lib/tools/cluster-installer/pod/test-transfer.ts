@@ -19,7 +19,7 @@ import { parseStoredName, installCheckRepository as repository } from '../../../
 import { hostPlatform } from '../../../base/system/host-platform.ts'
 import { withImportLock } from '../../../images/copies/lock.ts'
 import { localMirror } from '../../../images/copies/mirror-client.ts'
-import { withWriter } from '../../../images/copies/writer.ts'
+import { inTransaction, withWriter } from '../../../images/copies/writer.ts'
 
 const layerSizeBytes = 2 ** 20
 const timeoutMs = 30_000
@@ -36,10 +36,9 @@ export async function addTestImage(config: NodeConfig): Promise<string> {
   await removeTestImage(config)
   const name = await testImage(config)
   return withImportLock(config.dataDir, { signal: AbortSignal.timeout(timeoutMs) }, () =>
-    withWriter(config.store, async (writer) => {
-      const transaction = await writer.begin()
-      return publishImage(transaction, name).finally(() => transaction.close())
-    }),
+    withWriter(config.store, (writer) =>
+      inTransaction(writer, (transaction) => publishImage(transaction, name)),
+    ),
   )
 }
 
@@ -69,9 +68,8 @@ async function publishImage(transaction: ImportTransaction, name: string): Promi
 
 function randomLayer(): Promise<Buffer> {
   const archive = pack()
-  const entry = archive.entry({ name: 'random', size: layerSizeBytes }, () => archive.finalize())
-  entry.write(randomBytes(layerSizeBytes))
-  entry.end()
+  archive.entry({ name: 'random' }, randomBytes(layerSizeBytes))
+  archive.finalize()
   return buffer(archive)
 }
 
