@@ -19,7 +19,7 @@ import {
 import { hostOfFolder, hostsFolder, type PreviousHosts } from './hosts-lookup.ts'
 import { registryOnly } from './hosts-read.ts'
 
-/** This node's mirror as containerd reaches it. */
+/** The URL of this node's mirror, and the paths of a client's PEM files. */
 export interface MirrorAccess {
   /** `https://127.0.0.1:6443` */
   readonly url: string

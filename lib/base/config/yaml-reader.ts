@@ -1,9 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type Alias, isAlias, isMap, isNode, isScalar, isSeq, type Node, type Pair, type Scalar } from 'yaml'
-import type { ErrorReason } from '../core/error-reason.ts'
 import { isObject } from '../core/is-object.ts'
 import { oddCharacter } from '../system/lookalikes.ts'
-import { starProblem } from './yaml-problem.ts'
+import { starProblem, type YamlProblem } from './yaml-problem.ts'
 
 export interface ReaderOptions {
   /** Per file, counting the values that aliases repeat. */
@@ -24,12 +23,9 @@ const maxReplaced = 1000
 /** The tags of YAML's core schema only restate a value's type (YAML 1.2 §10.3). */
 const coreTag = /^tag:yaml\.org,2002:(?:str|int|float|bool|null|map|seq)$/
 
-export interface ReaderProblem {
+export interface ReaderProblem extends YamlProblem {
   /** Offset in the text. */
   readonly at: number
-  readonly reason?: ErrorReason
-  readonly message: string
-  readonly hint: string
   /** The problem affects only one entry, so the rest remains usable. */
   readonly isLocal: boolean
   /** How the problem is handled when it is only a warning. */

@@ -1,14 +1,10 @@
 import { type ClusterState, stateHash } from '../trust/cluster-state.ts'
-import { type ClusterView, revisionOf, viewOf } from '../trust/cluster-view.ts'
+import { revisionOf, viewOf } from '../trust/cluster-view.ts'
 import { closedNames } from '../trust/revocation-list.ts'
+import type { WatchChange } from './api.ts'
 
 /** Data derived from the cluster state. It is cached because thousands of nodes wait for the same response. */
-export interface PublishedView {
-  readonly view: ClusterView
-  readonly revision: string
-  /** Node names that are still revoked. */
-  readonly revoked: readonly string[]
-}
+export type PublishedView = Omit<WatchChange, 'peers'>
 
 const views = new WeakMap<ClusterState, PublishedView>()
 const hashes = new WeakMap<ClusterState, string>()

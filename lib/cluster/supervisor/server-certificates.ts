@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto'
-import type { KeyPair } from '../../base/core/credentials.ts'
+import type { CredentialSet } from '../../base/core/credentials.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { Clock, Logger, Service, Subscribable } from '../../base/core/ports.ts'
 import { createValue } from '../../base/core/value.ts'
@@ -12,12 +12,7 @@ import { validityUnder } from './issuer.ts'
 const pollIntervalMs = 60_000
 
 /** A server's certificates for serving port 9345 and for calling other servers. The keys exist only in memory. */
-export interface ServerCertificateSet {
-  readonly serving: KeyPair
-  readonly client: KeyPair
-  readonly serverCaPem: string
-  readonly clientCaPem: string
-}
+export type ServerCertificateSet = Pick<CredentialSet, 'serving' | 'client' | 'serverCaPem' | 'clientCaPem'>
 
 export type ServerCertificates = Subscribable<ServerCertificateSet> & Service
 

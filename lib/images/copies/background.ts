@@ -1,9 +1,9 @@
 // Kept copies and prefetches read from peers in the background. They are no pulls, and pause for them.
 
+import { mirrorAccess } from '../../adapters/hosts-toml/mirror-access.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
 import type { DownloadPace } from './download.ts'
-import { mirrorAddress } from './mirror-address.ts'
 import { localMirror } from './mirror-client.ts'
 import { type PeerContent, peerContent } from './peer-content.ts'
 
@@ -20,7 +20,7 @@ export async function openBackgroundReader(
   pace: DownloadPace,
   signal: AbortSignal,
 ): Promise<BackgroundReader> {
-  const mirror = localMirror(() => mirrorAddress(config), signal)
+  const mirror = localMirror(() => mirrorAccess(config), signal)
   const pieces = { ...pace, sizeBytes: pieceBytes }
   const { read } = peerContent(mirror, image, { nextId: () => backgroundRequestId, pieces })
   return { read, [Symbol.dispose]: mirror[Symbol.dispose] }

@@ -2,21 +2,13 @@ import { addAbortListener } from 'node:events'
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { Agent } from 'node:https'
 import type { Readable } from 'node:stream'
+import type { MirrorAccess } from '../../adapters/hosts-toml/registry-hosts.ts'
 import { readAtMost } from '../../base/core/bounded.ts'
-import { describeError, StarlingError, ignoreErrors } from '../../base/core/errors.ts'
+import { describeError, ignoreErrors, StarlingError } from '../../base/core/errors.ts'
 import { fromStarlingHeader } from '../../base/core/mirror-header.ts'
 import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { httpRequest } from '../../base/system/http-request.ts'
 import { readTrustText } from '../../cluster/trust/text.ts'
-
-/** The local mirror's URL and the paths of a client's PEM files. */
-export interface MirrorAddress {
-  /** `https://127.0.0.1:6443` */
-  readonly url: string
-  readonly ca: string
-  readonly clientCert: string
-  readonly clientKey: string
-}
 
 export interface MirrorRequest {
   /** Path and query. */
@@ -59,7 +51,7 @@ export class MirrorClient {
   }
 
   /** @throws StarlingError TRUST_FILE_INVALID, TRUST_FILE_UNSAFE */
-  static async open({ url, ca, clientCert, clientKey }: MirrorAddress): Promise<MirrorClient> {
+  static async open({ url, ca, clientCert, clientKey }: MirrorAccess): Promise<MirrorClient> {
     const read = async (file: string, what: string, secret: boolean) =>
       (await readTrustText(file, { what, secret })).text
     return new MirrorClient(url, {
@@ -99,7 +91,7 @@ export class MirrorClient {
 }
 
 /** Opens a client with the first request, and closes it on disposal or with `signal`. */
-export function localMirror(address: () => MirrorAddress, signal?: AbortSignal) {
+export function localMirror(address: () => MirrorAccess, signal?: AbortSignal) {
   let client: Promise<MirrorClient> | undefined
   const close = () => void client?.then((opened) => opened.close()).catch(() => {})
   const listener = signal && addAbortListener(signal, close)

@@ -1,6 +1,7 @@
 // An export runs in the command's own process, with containerd's socket and the node's key. The node has no route for it, so neither a pod
 // nor the dashboard can start one.
 
+import { mirrorAccess } from '../../adapters/hosts-toml/mirror-access.ts'
 import { readStartupImages } from '../../adapters/kubernetes/startup-images.ts'
 import { ContainerdClient } from '../../adapters/stores/containerd/client.ts'
 import type { PodName } from '../../adapters/stores/containerd/pod-pins.ts'
@@ -12,7 +13,6 @@ import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { canonicalName, isInRepository, parseReference, type Reference } from '../../base/core/reference.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { backgroundRequestId } from '../copies/background.ts'
-import { mirrorAddress } from '../copies/mirror-address.ts'
 import { localMirror } from '../copies/mirror-client.ts'
 import { peerContent, waitingForHolders } from '../copies/peer-content.ts'
 import { openStoreReader, storeContent } from '../copies/store-content.ts'
@@ -52,7 +52,7 @@ export async function openExport(
   await using undo = new AsyncDisposableStack()
   const store = storeContent(undo.adopt(openStoreReader(config.store), (reader) => reader.close()))
   // The node's own images need neither a running node nor its certificates.
-  const mirror = waitingForHolders(undo.use(localMirror(() => mirrorAddress(config))))
+  const mirror = waitingForHolders(undo.use(localMirror(() => mirrorAccess(config))))
 
   async function plan(name: string): Promise<ArchiveImage> {
     const reference = parseReference(name)

@@ -1,5 +1,7 @@
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import { mirrorAccess } from '../../adapters/hosts-toml/mirror-access.ts'
+import type { MirrorAccess } from '../../adapters/hosts-toml/registry-hosts.ts'
 import type { ImportProgress } from '../../base/archive/import-archive.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { describeError, ignoreErrors } from '../../base/core/errors.ts'
@@ -9,8 +11,6 @@ import type { Clock, Logger, Metrics, Service } from '../../base/core/ports.ts'
 import { every } from '../../base/system/ticker.ts'
 import { untilAborted } from '../../base/system/within.ts'
 import { importDir, withImportLock } from '../copies/lock.ts'
-import { mirrorAddress } from '../copies/mirror-address.ts'
-import type { MirrorAddress } from '../copies/mirror-client.ts'
 import { withWriter } from '../copies/writer.ts'
 import { nameStored } from './import-file.ts'
 import type { FileOutcome } from './import-known.ts'
@@ -304,6 +304,6 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
 }
 
 /** Returns undefined if the configuration provides no usable local mirror. */
-function mirrorOf(config: NodeConfig): MirrorAddress | undefined {
-  return ignoreErrors(() => mirrorAddress(config))
+function mirrorOf(config: NodeConfig): MirrorAccess | undefined {
+  return ignoreErrors(() => mirrorAccess(config))
 }

@@ -1,3 +1,4 @@
+import type { MirrorAccess } from '../../adapters/hosts-toml/registry-hosts.ts'
 import type { ImportProgress } from '../../base/archive/import-archive.ts'
 import { type NamedDigest, planImages, targetOf } from '../../base/archive/plan-images.ts'
 import type { Digest } from '../../base/core/digest.ts'
@@ -6,7 +7,7 @@ import type { ImageTarget, ImageWriter, Labels } from '../../base/core/image-wri
 import type { Platform } from '../../base/core/platform.ts'
 import { parseReference } from '../../base/core/reference.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
-import { type MirrorAddress, MirrorClient } from '../copies/mirror-client.ts'
+import { MirrorClient } from '../copies/mirror-client.ts'
 import { openWriter } from '../copies/writer.ts'
 import { pullImage } from '../pull/pull-image.ts'
 import type { ImportFileJob } from './import-file.ts'
@@ -16,7 +17,7 @@ export interface ImportListJob extends Omit<ImportFileJob, 'name'> {
   /** For images that must be pulled, `all` means the host's platform. */
   readonly platform: Platform | 'all'
   /** Undefined if this node runs no mirror. */
-  readonly mirror: MirrorAddress | undefined
+  readonly mirror: MirrorAccess | undefined
   /** Images that an earlier attempt imported. They are skipped. */
   readonly done: readonly NamedDigest[]
   /** Image labels to set instead of those of an import. */

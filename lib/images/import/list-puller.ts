@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { mirrorAccess } from '../../adapters/hosts-toml/mirror-access.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { imageLabels } from '../../base/core/image-labels.ts'
@@ -8,7 +9,6 @@ import { formatStoredName } from '../../base/core/reference.ts'
 import type { ImagePuller } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { importDir, withImportLock } from '../copies/lock.ts'
-import { mirrorAddress } from '../copies/mirror-address.ts'
 import { withWriter } from '../copies/writer.ts'
 import { runJob } from './run-job.ts'
 import { nameImage } from './stored-names.ts'
@@ -19,7 +19,7 @@ import { nameImage } from './stored-names.ts'
  */
 export function createListPuller(config: NodeConfig): ImagePuller {
   const { store, dataDir } = config
-  const mirror = mirrorAddress(config)
+  const mirror = mirrorAccess(config)
   // The labels of an import would pin the image and claim that it came from an archive.
   const labels = { [imageLabels.managed]: 'managed' }
 

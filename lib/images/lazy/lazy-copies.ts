@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { mirrorAccess } from '../../adapters/hosts-toml/mirror-access.ts'
 import { imageParts } from '../../base/archive/image-parts.ts'
 import { advice } from '../../base/core/advice.ts'
 import { retryDelayMs } from '../../base/core/backoff.ts'
@@ -15,7 +16,6 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import { StateFile } from '../../base/system/state-file.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
-import { mirrorAddress } from '../copies/mirror-address.ts'
 import { localMirror } from '../copies/mirror-client.ts'
 import { peerContent, waitingForHolders } from '../copies/peer-content.ts'
 
@@ -168,7 +168,7 @@ export class LazyCopies implements Service {
       throw new Error(
         `the copy would raise the disk usage of ${source.contentPath} above ${maxPercent}%; free disk space or increase ${advice.key('transfer.lazyMaxDiskPercent')}`,
       )
-    using mirror = localMirror(() => mirrorAddress(config), this.#stopped.signal)
+    using mirror = localMirror(() => mirrorAccess(config), this.#stopped.signal)
     // The queue has its own backoff.
     const peers = peerContent(waitingForHolders(mirror), layer, { patienceMs: 0 })
     const { storeLayer } = await import('../../adapters/stores/containerd/layer-copy.ts')

@@ -1,11 +1,12 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { MirrorAccess } from '../../adapters/hosts-toml/registry-hosts.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { RequestSource } from '../../base/core/lookup.ts'
 import type { RequestView } from '../../base/core/ops-view.ts'
 import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { formatReference, type Reference } from '../../base/core/reference.ts'
-import { type MirrorAddress, MirrorClient } from '../copies/mirror-client.ts'
+import { MirrorClient } from '../copies/mirror-client.ts'
 import { hostsOrder } from './hosts-order.ts'
 import { type Piece, pullImage } from './pull-image.ts'
 
@@ -38,7 +39,7 @@ export interface PullReport {
 }
 
 export interface DiagnoseOptions {
-  readonly mirror: MirrorAddress
+  readonly mirror: MirrorAccess
   readonly certsDir: string
   readonly reference: Reference
   readonly platform: Platform

@@ -1,5 +1,6 @@
 // Finds the layers that an image lacks on this node, and the source of each.
 
+import { mirrorAccess } from '../../adapters/hosts-toml/mirror-access.ts'
 import type { RepairStore } from '../../adapters/stores/containerd/layer-repair.ts'
 import { distinctParts, type ImagePart, readPlatformParts } from '../../base/archive/image-parts.ts'
 import { advice } from '../../base/core/advice.ts'
@@ -23,7 +24,6 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { backgroundRequestId } from '../copies/background.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
-import { mirrorAddress } from '../copies/mirror-address.ts'
 import { localMirror } from '../copies/mirror-client.ts'
 
 export interface SurveySources {
@@ -113,7 +113,7 @@ async function withSources(
   signal: AbortSignal | undefined,
 ): Promise<MissingLayer[]> {
   const held = lacked.filter(({ digest }) => isInCluster(network.catalog, reference.registry, digest))
-  using mirror = localMirror(() => mirrorAddress(config), signal)
+  using mirror = localMirror(() => mirrorAccess(config), signal)
   async function isServed(kind: 'manifests' | 'blobs', digest: Digest): Promise<boolean> {
     const path = `/v2/${reference.repository}/${kind}/${digest}?ns=${encodeURIComponent(reference.registry)}`
     // The probe of a lazy snapshotter tries each holder once, and joins no flight.

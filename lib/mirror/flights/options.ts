@@ -8,6 +8,7 @@ import type { SourceModel } from './planner/claimant-events.ts'
 import type { OwnRole } from './planner/roles.ts'
 import type { FlightSettings } from './planner/settings.ts'
 import type { Flight } from './planner/steward.ts'
+import type { StewardParts } from './stewards.ts'
 
 /** The roles and trees that outlive a restart of the peer network, so that peers need not replace this node. */
 export class FlightMemory {
@@ -15,12 +16,9 @@ export class FlightMemory {
   readonly flights = new Map<string, Flight>()
 }
 
-export interface FlightsOptions {
+export interface FlightsOptions extends StewardParts {
   readonly self: PeerId
-  readonly members: () => readonly Member[]
   readonly memberOf: (peerId: PeerId) => Member | undefined
-  readonly registriesOf: (peerId: PeerId) => readonly string[] | undefined
-  readonly isNamed: (registry: string) => boolean
   /** Whether flights are enabled for this registry. */
   readonly isEnabled: (registry: string) => boolean
   readonly hasLocal: (registry: string, digest: Digest) => boolean

@@ -9,6 +9,7 @@ import {
 } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { isObject } from '../../base/core/is-object.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
 import { bestFor, formatPlatform, type Platform, readPlatform } from '../../base/core/platform.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { type ImageIdentity, readIdentity } from './image-identity.ts'
@@ -60,12 +61,9 @@ export interface MachineTagsOptions {
   readonly catalog: Pick<CatalogService, 'findTag' | 'findHolders' | 'hasLocal'>
   readonly membership: Pick<MembershipService, 'get'>
   /** Reads a verified manifest or config. Returns undefined if no holder serves it in time. */
-  readonly read: (place: {
-    readonly registry: string
-    readonly repository: string
-    readonly digest: Digest
-    readonly kind: 'manifests' | 'blobs'
-  }) => Promise<Uint8Array | undefined>
+  readonly read: (
+    place: BlobName & { readonly kind: 'manifests' | 'blobs' },
+  ) => Promise<Uint8Array | undefined>
   readonly machine: Platform
 }
 

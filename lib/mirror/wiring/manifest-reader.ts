@@ -47,10 +47,7 @@ const justFetchedMs = 30_000
 const keyOf = ({ registry, repository, digest }: BlobName) => `${registry}/${repository}@${digest}`
 const ignore = () => {}
 
-export interface BlobPlace {
-  readonly registry: string
-  readonly repository: string
-  readonly digest: Digest
+export interface BlobPlace extends BlobName {
   /** The route of the request. Default `manifests`. */
   readonly kind?: 'manifests' | 'blobs'
   /** Ignores the local store. */

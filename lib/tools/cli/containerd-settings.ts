@@ -6,7 +6,7 @@ import type { CliContext } from './context.ts'
 import { diffLines } from './line-diff.ts'
 import type { OutputFormat } from './output.ts'
 
-interface Options {
+export interface ContainerdOptions {
   readonly containerd?: boolean
   readonly containerdConfig?: string
   readonly dryRun?: boolean
@@ -35,7 +35,7 @@ async function configFile(socket: string, given: string | undefined): Promise<st
 }
 
 /** Prints a planned change without context lines, which may contain credentials. */
-function show(context: CliContext, { path, before, after }: ConfigChange, options: Options): void {
+function show(context: CliContext, { path, before, after }: ConfigChange, options: ContainerdOptions): void {
   const [old, fresh] = [before, after].map((text) => (text ?? '').split(/\r?\n/)) as [string[], string[]]
   const changed = diffLines(old, fresh).filter(([sign]) => sign !== ' ')
   const names = [
@@ -56,7 +56,7 @@ function show(context: CliContext, { path, before, after }: ConfigChange, option
 export async function checkContainerdChange(
   { store, retainLayers }: NodeConfig,
   certsDir: string,
-  options: Options,
+  options: ContainerdOptions,
 ): Promise<void> {
   if (options.containerd === true && store.type === 'containerd')
     await openSettings(store.socket, certsDir, options, retainLayers).then((settings) =>
@@ -73,7 +73,7 @@ export async function configureContainerd(
   context: CliContext,
   { store, transfer, retainLayers }: NodeConfig,
   certsDir: string,
-  options: Options,
+  options: ContainerdOptions,
 ): Promise<ContainerdState> {
   if (store.type !== 'containerd') return 'ready'
   if (options.containerd !== true) {
@@ -129,7 +129,12 @@ export async function configureContainerd(
 }
 
 /** Locates the running containerd's configuration. @throws StarlingError STORE_UNAVAILABLE */
-async function openSettings(socket: string, certsDir: string, options: Options, retainLayers = false) {
+async function openSettings(
+  socket: string,
+  certsDir: string,
+  options: ContainerdOptions,
+  retainLayers = false,
+) {
   const { askContainerd } = await import('../../adapters/containerd-config/running-containerd.ts')
   const { foldersRead, setConfigPath } = await import('../../adapters/containerd-config/registry-change.ts')
   const { containerdCheck } = await import('../../adapters/containerd-config/containerd-check.ts')
@@ -157,7 +162,7 @@ export async function cleanupContainerd(
   context: CliContext,
   store: NodeConfig['store'] | undefined,
   certsDir: string,
-  options: Options,
+  options: ContainerdOptions,
 ): Promise<boolean> {
   if (store?.type === 'oci-layout') return false
   const { restoreConfigPath } = await import('../../adapters/containerd-config/registry-change.ts')

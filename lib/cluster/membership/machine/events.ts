@@ -3,6 +3,7 @@ import type { Endpoint, MemberState } from '../../../base/core/peer.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import type { MemberUpdate } from './messages.ts'
 import type { SignedRecord } from './record.ts'
+import type { MemberRow } from './row.ts'
 
 export type TimerKind =
   'round' | 'ping' | 'probe' | 'relay' | 'gossip' | 'suspicion' | 'return-sync' | 'leave'
@@ -117,10 +118,4 @@ export type Effect =
   | { readonly type: 'left' }
 
 /** A member as the machine knows it; `sinceMs` is monotonic. */
-export interface MemberView {
-  readonly signed: SignedRecord
-  readonly state: MemberState
-  readonly incarnation: number
-  readonly sinceMs: number
-  readonly rttMs: number | undefined
-}
+export type MemberView = Readonly<Omit<MemberRow, 'suspicion'>>

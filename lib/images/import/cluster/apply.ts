@@ -1,11 +1,11 @@
 // The store operations of `ImportReconciler`. A node without imports never loads them.
 
+import { mirrorAccess } from '../../../adapters/hosts-toml/mirror-access.ts'
 import type { ImportProgress } from '../../../base/archive/import-archive.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { hostPlatform } from '../../../base/system/host-platform.ts'
 import { withImportLock } from '../../copies/lock.ts'
-import { mirrorAddress } from '../../copies/mirror-address.ts'
 import { withWriter } from '../../copies/writer.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
 import { removeImage } from '../remove.ts'
@@ -50,7 +50,7 @@ export function applyChange(
       if (change.type === 'unpin') return unpinBuild(writer, change.build)
       if (await completeTarget(change, writer, hostPlatform()))
         return storeBuild(writer, change, hostPlatform())
-      await runJob({ change, store, mirror: mirrorAddress(config), disk: await disk() }, onProgress, signal)
+      await runJob({ change, store, mirror: mirrorAccess(config), disk: await disk() }, onProgress, signal)
     })
   })
 }

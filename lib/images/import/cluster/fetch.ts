@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream'
+import type { MirrorAccess } from '../../../adapters/hosts-toml/registry-hosts.ts'
 import type { ImportProgress } from '../../../base/archive/import-archive.ts'
 import { sourceOf } from '../../../base/archive/import-entries.ts'
 import { readAtMost } from '../../../base/core/bounded.ts'
@@ -11,7 +12,7 @@ import { formatPlatform, type Platform } from '../../../base/core/platform.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { hostPlatform } from '../../../base/system/host-platform.ts'
 import { unavailable } from '../../copies/download.ts'
-import { localMirror, type MirrorAddress } from '../../copies/mirror-client.ts'
+import { localMirror } from '../../copies/mirror-client.ts'
 import { type PeerContent, peerContent } from '../../copies/peer-content.ts'
 import { withWriter } from '../../copies/writer.ts'
 import { type BuildBlob, DiskBudget } from '../desired/space.ts'
@@ -22,7 +23,7 @@ export interface FetchJob {
   readonly change: StoreBuild
   readonly disk: DiskUsage | undefined
   readonly store: NodeConfig['store']
-  readonly mirror: MirrorAddress
+  readonly mirror: MirrorAccess
 }
 
 /**

@@ -2,15 +2,11 @@ import type { CorruptionEvidence } from '../../../base/core/lookup.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
 import type { Clock, Logger, Metrics } from '../../../base/core/ports.ts'
 import { describeEvidence } from './evidence.ts'
+import type { QuarantineRecord } from './list.ts'
 import type { QuarantineNotice } from './notice.ts'
 
 /** Another node's notice that it has put this one into quarantine. Times in milliseconds since 1970. */
-export interface Accusation extends CorruptionEvidence {
-  readonly peerId: PeerId
-  readonly name: string
-  readonly sinceMs: number
-  readonly untilMs: number
-}
+export type Accusation = Omit<QuarantineRecord, 'times'>
 
 export interface AccusationsOptions {
   readonly nameOf: (peerId: PeerId) => string

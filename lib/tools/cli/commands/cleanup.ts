@@ -1,18 +1,15 @@
 import { type Command, Option } from 'commander'
 import { describeError } from '../../../base/core/errors.ts'
-import { cleanupContainerd, containerdConfigOption } from '../containerd-settings.ts'
+import { type ContainerdOptions, cleanupContainerd, containerdConfigOption } from '../containerd-settings.ts'
 import { type CliContext, defaultConfigFile, examples } from '../context.ts'
-import { type OutputFormat, outputOption } from '../output.ts'
+import { outputOption } from '../output.ts'
 import { isNodeRunning, readRemovalConfig } from '../removal-config.ts'
 import { printResult } from './configure.ts'
 
-interface Options {
+interface Options extends Pick<ContainerdOptions, 'containerdConfig' | 'dryRun' | 'output'> {
   readonly config: string
   readonly certsD?: string
-  readonly containerdConfig?: string
   readonly pinSocket?: string
-  readonly dryRun?: boolean
-  readonly output: OutputFormat
 }
 
 /** `starling cleanup` */

@@ -2,20 +2,20 @@ import { join } from 'node:path'
 import type { Command } from 'commander'
 import type { ConfigureResult } from '../../../adapters/hosts-toml/configure.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
-import { checkContainerdChange, configureContainerd, containerdConfigOption } from '../containerd-settings.ts'
+import {
+  type ContainerdOptions,
+  checkContainerdChange,
+  configureContainerd,
+  containerdConfigOption,
+} from '../containerd-settings.ts'
 import { type CliContext, defaultConfigFile, examples, exitCodes } from '../context.ts'
 import { hostsDiff } from '../hosts-diff.ts'
 import { formatTable, type OutputFormat, outputOption, print } from '../output.ts'
 
-interface Options {
+interface Options extends ContainerdOptions {
   readonly config: string
   readonly certsD?: string
-  readonly dryRun?: boolean
-  readonly check?: boolean
-  readonly containerd?: boolean
   readonly withoutMirror?: boolean
-  readonly containerdConfig?: string
-  readonly output: OutputFormat
 }
 
 /** `starling configure` */

@@ -2,6 +2,7 @@ import { hostname } from 'node:os'
 import { dirname, join } from 'node:path'
 import { type Command, Option } from 'commander'
 import { createOpsClient } from '../../../adapters/ops-client/client.ts'
+import type { PodName } from '../../../adapters/stores/containerd/pod-pins.ts'
 import { type Forwarder, forwardPage } from '../../../node/ops/page/forward.ts'
 import { type CliContext, examples } from '../context.ts'
 import { takeDashboardSlot } from '../dashboard-slot.ts'
@@ -14,11 +15,6 @@ const detachedLifetimeMs = 60 * 60_000
 interface Options extends NodeOptions {
   readonly port: number
   readonly attached?: boolean
-}
-
-interface Pod {
-  readonly name: string
-  readonly namespace: string
 }
 
 /** `starling dashboard` */
@@ -71,7 +67,7 @@ async function serveDashboard(options: Options, context: CliContext): Promise<vo
 }
 
 /** The Helm chart sets these variables. */
-function ownPod(): Pod | undefined {
+function ownPod(): PodName | undefined {
   const { STARLING_POD_NAME: name, STARLING_POD_NAMESPACE: namespace } = process.env
   return name === undefined || namespace === undefined ? undefined : { name, namespace }
 }
@@ -85,7 +81,7 @@ If the browser is on another machine, first run there: ssh -N -L ${port}:127.0.0
 `
 }
 
-function podInstructions({ port, url }: Forwarder, { name, namespace }: Pod): string {
+function podInstructions({ port, url }: Forwarder, { name, namespace }: PodName): string {
   return `Forward the port in a second terminal:
 
   kubectl port-forward -n ${namespace} pod/${name} ${port}

@@ -112,8 +112,8 @@ async function importOne(
   const job = { path: resolve(file), store: config.store, ...rest }
   if (isReferenceList(file)) {
     const { importList } = await import('../../../images/import/import-list.ts')
-    const { mirrorAddress } = await import('../../../images/copies/mirror-address.ts')
-    const list = await importList({ ...job, mirror: mirrorAddress(config), done: [] }, onProgress)
+    const { mirrorAccess } = await import('../../../adapters/hosts-toml/mirror-access.ts')
+    const list = await importList({ ...job, mirror: mirrorAccess(config), done: [] }, onProgress)
     return { file, unnamed: 0, warnings: [], ...list }
   }
   const { importLocally } = await import('../../../images/import/import-locally.ts')

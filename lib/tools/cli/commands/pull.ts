@@ -44,7 +44,7 @@ async function pull(text: string, options: Options, context: CliContext): Promis
   const { parsePlatform } = await import('../../../base/core/platform.ts')
   const { hostPlatform } = await import('../../../base/system/host-platform.ts')
   const { readConfig } = await import('../../../base/config/config-files.ts')
-  const { mirrorAddress } = await import('../../../images/copies/mirror-address.ts')
+  const { mirrorAccess } = await import('../../../adapters/hosts-toml/mirror-access.ts')
   const { resolveTagsOf } = await import('../../../base/config/tag-policy.ts')
   const reference = parseReference(text)
   const platform = options.platform === undefined ? hostPlatform() : parsePlatform(options.platform)
@@ -57,7 +57,7 @@ async function pull(text: string, options: Options, context: CliContext): Promis
   const ops = createOpsClient(config.ops.socket)
   let silent = false
   const pulling = diagnosePull({
-    mirror: mirrorAddress(config),
+    mirror: mirrorAccess(config),
     certsDir: config.certsDir,
     reference,
     platform,

@@ -1,24 +1,16 @@
 // Decides which nodes get Starling. A node that cannot use the mirror is skipped, so that it does not block the others.
 
-import type { InstallFacts, InstallFinding } from './facts.ts'
+import type { InstallFacts, InstallFinding, InstallPlan } from './facts.ts'
 import { isExcludedByLabel, selectedNodes, unsupportedNodes } from './node-support.ts'
 import type { ChartValues } from './values.ts'
 
 /** The problems that would make a working pod fail after the upgrade. */
 const breakingCodes = ['IMAGE_UNAVAILABLE', 'IMAGE_VERSION', 'PATHS_DIFFER', 'PORT_UNAVAILABLE']
 
-export interface NodeSelection {
+export interface NodeSelection
+  extends Pick<InstallPlan, 'usableNodes' | 'unusableNodes' | 'excusedNodes' | 'problems' | 'warnings'> {
   /** The chart's value `skippedNodes`. */
   readonly skippedNodes: readonly string[]
-  /** The nodes that keep their pod despite a problem, so it may not become ready. */
-  readonly excusedNodes: readonly string[]
-  /** The inspected nodes that can use the mirror. */
-  readonly usableNodes: readonly string[]
-  /** The nodes that are known to be unable to. */
-  readonly unusableNodes: readonly string[]
-  /** Any of these prevents the installation. */
-  readonly problems: readonly InstallFinding[]
-  readonly warnings: readonly InstallFinding[]
 }
 
 /**
