@@ -1,6 +1,6 @@
 import { access, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { ignoreMissing } from '../../base/core/errors.ts'
+import { ignoreMissing, succeeds } from '../../base/core/errors.ts'
 import { microk8sFile, microk8sTemplate } from './microk8s.ts'
 
 export const plainFile = '/etc/containerd/config.toml'
@@ -50,13 +50,7 @@ export function sourceOfGenerated(
 }
 
 export async function firstReadable(files: readonly string[]): Promise<string | undefined> {
-  for (const file of files) {
-    const readable = await access(file).then(
-      () => true,
-      () => false,
-    )
-    if (readable) return file
-  }
+  for (const file of files) if (await succeeds(access(file))) return file
   return undefined
 }
 

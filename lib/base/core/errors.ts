@@ -149,3 +149,11 @@ export function ignoreErrors<T>(call: () => T): T | undefined {
     return undefined
   }
 }
+
+/** Whether `work` is fulfilled. Never rejects. */
+export function succeeds(work: Promise<unknown>): Promise<boolean> {
+  return work.then(
+    () => true,
+    () => false,
+  )
+}

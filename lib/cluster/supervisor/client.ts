@@ -38,7 +38,7 @@ export interface CallOptions {
 }
 
 /** HTTPS client for one server. */
-export interface SupervisorClient {
+export interface SupervisorClient extends Disposable {
   /**
    * Sends a request and returns the parsed JSON response. The server's certificate is verified before any data is sent.
    * @throws StarlingError SERVER_UNTRUSTED, SERVER_UNREACHABLE; JoinRefusedError
@@ -114,6 +114,7 @@ export function createSupervisorClient({
       throw failureOf(url, status, value)
     },
     close: () => agent.destroy(),
+    [Symbol.dispose]: () => agent.destroy(),
   }
 }
 

@@ -60,25 +60,21 @@ export function createReplicator(options: ReplicatorOptions): Replicator {
     const isSame = () =>
       certificates.current().client === client && identityOfServer(store.current(), name) === expected
     const trusted = { anchors: [serverCaPem], revocations, expected }
-    const peer = createSupervisorClient({ url, client, identity, ...trusted })
-    try {
-      let tag: string | undefined
-      while (!stopping.signal.aborted && isSame() && !isExcluded(name)) {
-        const query: string = tag === undefined ? '' : `?tag=${encodeURIComponent(tag)}`
-        const answer: StateAnswer = await peer.call('GET', `/v1/servers/state${query}`, {
-          timeoutMs: pullTimeoutMs,
-          signal: stopping.signal,
-        })
-        if (isExcluded(name)) return
-        refusals.delete(name)
-        revokedBy.delete(name)
-        await mergeResponse(answer)
-        if (tag === undefined) log.info({ server: name, url }, 'replicating from another server')
-        metrics.count('starling_supervisor_state_pulls_total', { outcome: 'answered' })
-        tag = answer.tag
-      }
-    } finally {
-      peer.close()
+    using peer = createSupervisorClient({ url, client, identity, ...trusted })
+    let tag: string | undefined
+    while (!stopping.signal.aborted && isSame() && !isExcluded(name)) {
+      const query: string = tag === undefined ? '' : `?tag=${encodeURIComponent(tag)}`
+      const answer: StateAnswer = await peer.call('GET', `/v1/servers/state${query}`, {
+        timeoutMs: pullTimeoutMs,
+        signal: stopping.signal,
+      })
+      if (isExcluded(name)) return
+      refusals.delete(name)
+      revokedBy.delete(name)
+      await mergeResponse(answer)
+      if (tag === undefined) log.info({ server: name, url }, 'replicating from another server')
+      metrics.count('starling_supervisor_state_pulls_total', { outcome: 'answered' })
+      tag = answer.tag
     }
   }
 

@@ -88,13 +88,9 @@ export function createRemoteConnection(options: RemoteConnectionOptions): Server
         }
         const anchors = await trustedRootsFor(url, token, { log, signal })
         const revocations = options.credentials()?.revocations ?? []
-        const joinClient = createSupervisorClient({ url, anchors, revocations })
-        try {
-          const body = { ...request, token: tokenSecret(token) }
-          return await joinClient.call<JoinAnswer>('POST', '/v1/join', { body, signal })
-        } finally {
-          joinClient.close()
-        }
+        using joinClient = createSupervisorClient({ url, anchors, revocations })
+        const body = { ...request, token: tokenSecret(token) }
+        return await joinClient.call<JoinAnswer>('POST', '/v1/join', { body, signal })
       }),
     renew: (request, signal) =>
       withFailover(signal, (url) =>

@@ -39,19 +39,15 @@ export async function fetchServerFolder(
     })
   }
   const anchors = await trustedRootsFor(join.server, token, { log, signal })
-  const client = createSupervisorClient({ url: join.server, anchors, identity })
+  using client = createSupervisorClient({ url: join.server, anchors, identity })
   const secret = tokenSecret(token)
-  try {
-    const body = { name: config.node.name, token: secret, ...own }
-    const answer = await client.call<SealedAnswer>('POST', '/v1/servers/join', { body, signal })
-    const bytes = (text: unknown) => Buffer.from(String(text), 'base64')
-    const at = { salt: bytes(answer.salt), nonce: bytes(answer.nonce) }
-    const plain = decryptWithToken(secret, bytes(answer.sealed), at)
-    const state = parseState(Buffer.from(plain).toString('utf8'), `the response from ${join.server}`)
-    return { [stateFile]: { text: formatState(state), secret: true } }
-  } finally {
-    client.close()
-  }
+  const body = { name: config.node.name, token: secret, ...own }
+  const answer = await client.call<SealedAnswer>('POST', '/v1/servers/join', { body, signal })
+  const bytes = (text: unknown) => Buffer.from(String(text), 'base64')
+  const at = { salt: bytes(answer.salt), nonce: bytes(answer.nonce) }
+  const plain = decryptWithToken(secret, bytes(answer.sealed), at)
+  const state = parseState(Buffer.from(plain).toString('utf8'), `the response from ${join.server}`)
+  return { [stateFile]: { text: formatState(state), secret: true } }
 }
 
 /**

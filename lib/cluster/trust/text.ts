@@ -1,5 +1,5 @@
 import { constants, type Stats } from 'node:fs'
-import { type FileHandle, open } from 'node:fs/promises'
+import { open } from 'node:fs/promises'
 import type { ErrorReason } from '../../base/core/error-reason.ts'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { decodeText, maxTextSizeBytes } from '../../base/system/decode-text.ts'
@@ -25,9 +25,8 @@ export async function readTrustText(
 ): Promise<TrustText> {
   const invalid = (reason: ErrorReason, message: string, hint: string, cause?: unknown): StarlingError =>
     new StarlingError('TRUST_FILE_INVALID', message, { reason, hint, position: { file }, cause })
-  let handle: FileHandle | undefined
   try {
-    handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
+    await using handle = await open(file, constants.O_RDONLY | constants.O_NONBLOCK)
     const stats = await handle.stat()
     const kind = kindOf(stats)
     if (kind !== undefined)
@@ -71,8 +70,6 @@ export async function readTrustText(
       'check the path under trust: in the configuration',
       error,
     )
-  } finally {
-    await handle?.close()
   }
 
   function binary(content: Uint8Array): StarlingError {

@@ -3,12 +3,12 @@ import type { ImportProgress } from '../../base/archive/import-archive.ts'
 import { type NamedDigest, planImages, targetOf } from '../../base/archive/plan-images.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import type { ImageTarget, ImageWriter, Labels } from '../../base/core/image-writer.ts'
+import type { ImageTarget, ImageWriter, ImportTransaction, Labels } from '../../base/core/image-writer.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import { parseReference } from '../../base/core/reference.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { MirrorClient } from '../copies/mirror-client.ts'
-import { openWriter } from '../copies/writer.ts'
+import { inTransaction, openWriter } from '../copies/writer.ts'
 import { pullImage } from '../pull/pull-image.ts'
 import type { ImportFileJob } from './import-file.ts'
 import { readReferenceList } from './reference-list.ts'
@@ -58,12 +58,10 @@ export async function importList(
         continue
       }
       try {
-        const digest = await importReference(name, stored.get(name), {
-          job,
-          writer,
-          mirror: unreachable === undefined ? mirror : undefined,
-          progress,
-        })
+        const context = { job, writer, mirror: unreachable === undefined ? mirror : undefined, progress }
+        const digest = await inTransaction(writer, (transaction) =>
+          importReference(name, stored.get(name), { ...context, transaction }),
+        )
         if (digest === undefined) waiting.push({ name, reason: unreachable ?? '' })
         else images.push({ name, digest })
       } catch (error) {
@@ -85,6 +83,7 @@ export async function importList(
 interface ListContext {
   readonly job: ImportListJob
   readonly writer: ImageWriter
+  readonly transaction: ImportTransaction
   readonly mirror: MirrorClient | undefined
   readonly progress: { readBytes: number; totalBytes: number }
 }
@@ -93,10 +92,9 @@ interface ListContext {
 async function importReference(
   name: string,
   stored: Digest | undefined,
-  { job, writer, mirror, progress }: ListContext,
+  { job, writer, transaction, mirror, progress }: ListContext,
 ): Promise<Digest | undefined> {
   const { path, platform, others } = job
-  const transaction = await writer.begin()
   const host = hostPlatform()
   const publish = async (target: ImageTarget): Promise<Digest> => {
     const options = { path, platform, writer, hostPlatform: host, others }
@@ -107,29 +105,25 @@ async function importReference(
     )
     return target.digest
   }
-  try {
-    const own = stored === undefined ? undefined : await targetOf(stored, transaction)
-    if (own !== undefined) {
-      try {
-        return await publish(own)
-      } catch (error) {
-        if (!(error instanceof StarlingError) || error.code !== 'ARCHIVE_INVALID') throw error
-      }
+  const own = stored === undefined ? undefined : await targetOf(stored, transaction)
+  if (own !== undefined) {
+    try {
+      return await publish(own)
+    } catch (error) {
+      if (!(error instanceof StarlingError) || error.code !== 'ARCHIVE_INVALID') throw error
     }
-    if (mirror === undefined) return undefined
-    const root = await pullImage({
-      mirror,
-      reference: parseReference(name),
-      platform: platform === 'all' ? host : platform,
-      async take(piece, bytes) {
-        progress.totalBytes += piece.target.sizeBytes
-        await transaction.addBlob(counted(bytes, progress))
-      },
-    })
-    return await publish(root)
-  } finally {
-    await transaction.close()
   }
+  if (mirror === undefined) return undefined
+  const root = await pullImage({
+    mirror,
+    reference: parseReference(name),
+    platform: platform === 'all' ? host : platform,
+    async take(piece, bytes) {
+      progress.totalBytes += piece.target.sizeBytes
+      await transaction.addBlob(counted(bytes, progress))
+    },
+  })
+  return await publish(root)
 }
 
 async function* counted(

@@ -1,5 +1,5 @@
 import type { NodeConfig } from '../../base/core/config.ts'
-import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { StarlingError, succeeds, systemErrorCode } from '../../base/core/errors.ts'
 import { type CliContext, defaultConfigFile } from './context.ts'
 import { plannedConfig } from './planned-config.ts'
 
@@ -27,10 +27,5 @@ export async function readRemovalConfig(context: CliContext, file: string): Prom
 
 export async function isNodeRunning(socket: string): Promise<boolean> {
   const { createOpsClient } = await import('../../adapters/ops-client/client.ts')
-  return createOpsClient(socket)
-    .ready()
-    .then(
-      () => true,
-      () => false,
-    )
+  return succeeds(createOpsClient(socket).ready())
 }

@@ -5,7 +5,7 @@
 import { readdir, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { trustFileNames } from '../../base/config/trust-files.ts'
-import { systemErrorCode } from '../../base/core/errors.ts'
+import { ignoreMissing } from '../../base/core/errors.ts'
 import { obsoleteFiles } from '../../base/system/data-dir.ts'
 
 const uuid = '[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}'
@@ -62,10 +62,7 @@ export async function removeDataFiles(dataDir: string, relativeDir = ''): Promis
   const path = join(dataDir, relativeDir)
   const own = layout.find(({ dir }) => dir.test(relativeDir))
   if (own === undefined) return [path]
-  const entries = await readdir(path, { withFileTypes: true }).catch((error: unknown) => {
-    if (systemErrorCode(error) === 'ENOENT') return []
-    throw error
-  })
+  const entries = (await readdir(path, { withFileTypes: true }).catch(ignoreMissing)) ?? []
   const remaining: string[] = []
   for (const entry of entries) {
     if (entry.isDirectory())

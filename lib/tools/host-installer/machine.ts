@@ -5,7 +5,7 @@ import { lstat, mkdir, readFile, realpath } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
-import { StarlingError, systemErrorCode, ignoreErrors } from '../../base/core/errors.ts'
+import { ignoreErrors, StarlingError, succeeds, systemErrorCode } from '../../base/core/errors.ts'
 import { packageFileUrl } from '../../base/system/program-files.ts'
 import { replaceFile } from '../../base/system/replace-file.ts'
 import { type Distribution, type MachineFacts, type PlannedFile, type Program, ports } from './plan.ts'
@@ -149,23 +149,17 @@ const containerdServices: Readonly<Record<Distribution, readonly string[]>> = {
 /** Returns the active systemd service that runs containerd, if there is one. */
 export async function containerdService(): Promise<string | undefined> {
   const { distribution } = await readDistribution()
-  for (const name of containerdServices[distribution]) if (await succeeds('is-active', name)) return name
+  for (const name of containerdServices[distribution])
+    if (await succeeds(systemctl('is-active', name))) return name
   return undefined
 }
 
 /** Stops and disables the service. An interrupted installation may have no unit yet. */
 export async function removeService(): Promise<void> {
-  if (!(await succeeds('cat', 'starling'))) return
+  if (!(await succeeds(systemctl('cat', 'starling')))) return
   await systemctl('disable', '--now', 'starling')
   // systemd would keep listing a service that had failed.
-  await succeeds('reset-failed', 'starling')
-}
-
-function succeeds(...args: string[]): Promise<boolean> {
-  return systemctl(...args).then(
-    () => true,
-    () => false,
-  )
+  await succeeds(systemctl('reset-failed', 'starling'))
 }
 
 /** Returns the fatal error that the service logged since `fromMs` (wall clock), if any. */

@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto'
 import { mkdir, open, readFile, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { type Digest, digestFromBytes, isDigest, parseDigest } from '../../../base/core/digest.ts'
-import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
+import { StarlingError, succeeds, systemErrorCode } from '../../../base/core/errors.ts'
 import type { StoredBlob } from '../../../base/core/image-writer.ts'
 import { mediaTypes } from '../../../base/core/media-types.ts'
 import { parseReference } from '../../../base/core/reference.ts'
@@ -52,8 +52,8 @@ export class LayoutWriter {
       await mkdir(join(path, 'ingest'), { recursive: true })
       const marker = join(path, 'oci-layout')
       const index = join(path, 'index.json')
-      if (!(await exists(index))) await writer.#replace(index, indexText({ manifests: [] }))
-      if (!(await exists(marker)))
+      if (!(await succeeds(stat(index)))) await writer.#replace(index, indexText({ manifests: [] }))
+      if (!(await succeeds(stat(marker))))
         await writer.#replace(marker, JSON.stringify({ imageLayoutVersion: '1.0.0' }))
     })
     return writer
@@ -190,10 +190,6 @@ function parseIndex(text: string, file: string): IndexDocument {
   if (Array.isArray((document as IndexDocument | null | undefined)?.manifests))
     return document as IndexDocument
   throw new StarlingError('STORE_INVALID', `${file} is not a valid image index and was left unchanged`)
-}
-
-async function exists(file: string): Promise<boolean> {
-  return (await stat(file).catch(() => undefined)) !== undefined
 }
 
 export async function asStoreError<T>(file: string, work: () => Promise<T>): Promise<T> {

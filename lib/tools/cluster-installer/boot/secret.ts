@@ -1,4 +1,5 @@
 import { bootSecretName } from '../../../base/core/boot-entry.ts'
+import { succeeds } from '../../../base/core/errors.ts'
 import type { BootData } from '../../../cluster/trust/boot-keys.ts'
 import { nameLabel, type SecretObject } from '../plan/objects.ts'
 import type { ClusterTools } from '../tools.ts'
@@ -35,10 +36,6 @@ export async function changeBootSecret<T extends { readonly data: BootData }>(
  */
 export function deliverBootSecret(tools: ClusterTools): Promise<boolean> {
   const annotation = `starling/boot-config=${new Date().toISOString()}`
-  return tools
-    .kubectl(['annotate', 'pods', `--selector=${nameLabel}=starling`, '--overwrite', annotation])
-    .then(
-      () => true,
-      () => false,
-    )
+  const selector = `--selector=${nameLabel}=starling`
+  return succeeds(tools.kubectl(['annotate', 'pods', selector, '--overwrite', annotation]))
 }
