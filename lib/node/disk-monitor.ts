@@ -10,6 +10,7 @@ import { cannotPull, maxProblemPods, type Problem, problem } from '../base/core/
 import { formatReference, type Reference, tryParseReference } from '../base/core/reference.ts'
 import { retryTimings } from '../base/core/retry-timings.ts'
 import { Poll } from '../base/system/poll.ts'
+import { shareRunning } from '../base/system/shared-reads.ts'
 import { upTo } from '../base/system/within.ts'
 import {
   type DiskSpace,
@@ -49,7 +50,6 @@ export function createDiskMonitor(options: DiskMonitorOptions) {
   let spaces: readonly DiskSpace[] = []
   let pods: readonly PodFacts[] = []
   let failures: readonly SpaceFailure[] = []
-  let refreshing: Promise<void> | undefined
 
   const imageDisk = () => spaces.find(({ disk }) => disk === 'content')
   const imageDiskProblem = () =>
@@ -119,12 +119,7 @@ export function createDiskMonitor(options: DiskMonitorOptions) {
       return failures.length === 0 ? measured : [...measured, pullProblem()]
     },
     /** Polls now, or waits for the poll that another caller has requested. */
-    refresh(): Promise<void> {
-      refreshing ??= poll.now().finally(() => {
-        refreshing = undefined
-      })
-      return refreshing
-    },
+    refresh: shareRunning(() => poll.now()),
     async start() {
       await measure()
       poll.start()

@@ -59,3 +59,14 @@ export function shareReads<Args extends readonly unknown[], T>(
     return round.next.result.promise
   }
 }
+
+/** Lets all calls share the run of `task` that is in progress. Unlike with `shareReads`, that run may have begun before the call. */
+export function shareRunning<T>(task: () => Promise<T>): () => Promise<T> {
+  let running: Promise<T> | undefined
+  return () => {
+    running ??= task().finally(() => {
+      running = undefined
+    })
+    return running
+  }
+}

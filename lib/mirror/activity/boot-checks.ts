@@ -6,6 +6,7 @@ import {
 } from '../../base/core/boot-route.ts'
 import { toCandidate } from '../../base/core/candidate.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
+import { shareRunning } from '../../base/system/shared-reads.ts'
 import { checkIntervalMs, firstCheckMs, freshMs, PortChecks, type PortChecksOptions } from './port-checks.ts'
 
 const addressTimeoutMs = 1500
@@ -30,7 +31,7 @@ export class BootChecks {
   #route: BootRoute | undefined
   /** The last test of `#route.address`. */
   #tested: { readonly atMs: number; readonly fault: string | undefined } | undefined
-  #testing: Promise<void> | undefined
+  readonly #test = shareRunning(() => this.#probeAddress())
   readonly #firstCheckMs: number
 
   constructor(options: BootChecksOptions) {
@@ -90,11 +91,7 @@ export class BootChecks {
 
   #testAddress(maxAgeMs: number): Promise<void> | undefined {
     const ageMs = this.#options.clock.monotonicMs() - (this.#tested?.atMs ?? Number.NEGATIVE_INFINITY)
-    if (ageMs < maxAgeMs) return undefined
-    this.#testing ??= this.#probeAddress().finally(() => {
-      this.#testing = undefined
-    })
-    return this.#testing
+    return ageMs < maxAgeMs ? undefined : this.#test()
   }
 
   /** One failure is not enough, because the address may have led to a pod that was just stopping. */

@@ -1,9 +1,9 @@
-import { ignoreErrors } from '../../base/core/errors.ts'
 import { hash } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import type { ClusterActivityView, PullsView } from '../../base/core/activity-view.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { MembershipService } from '../../base/core/cluster.ts'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { type DatagramTransport, type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { UnlistedImage } from '../../base/core/outage-readiness.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
@@ -240,17 +240,14 @@ export class ClusterLoad {
   }
 
   #cached(kind: SurveyKind): Promise<Survey> {
-    let survey = this.#cache.get(kind)
-    if (survey === undefined) {
+    return this.#cache.getOrInsertComputed(kind, () => {
       const peers = this.peers()
       const queried = peers.filter(({ state }) => isReachable(state)).slice(0, kind.maxPeers)
       const cacheMs = Math.max(kind.minCacheMs, queried.length * cacheMsPerPeer)
-      survey = this.#query(queried, kind)
+      return this.#query(queried, kind)
         .then((responses) => ({ peers, queried, responses }))
         .finally(() => setTimeout(() => this.#cache.delete(kind), cacheMs).unref())
-      this.#cache.set(kind, survey)
-    }
-    return survey
+    })
   }
 
   async #query(peers: readonly Member[], kind: SurveyKind): Promise<Survey['responses']> {

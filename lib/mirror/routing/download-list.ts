@@ -1,5 +1,6 @@
 import type { ListedDownload } from '../../base/core/content-store.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { shareRunning } from '../../base/system/shared-reads.ts'
 import { sourcePolicy } from './ranking/policy.ts'
 import type { Pull } from './ranking/pulls.ts'
 
@@ -7,10 +8,9 @@ import type { Pull } from './ranking/pulls.ts'
 export class DownloadList {
   readonly #list: () => Promise<readonly ListedDownload[]>
   readonly #clock: Clock
-  #listing: Promise<readonly ListedDownload[]> | undefined
 
   constructor(list: () => Promise<readonly ListedDownload[]>, clock: Clock) {
-    this.#list = list
+    this.#list = shareRunning(list)
     this.#clock = clock
   }
 
@@ -25,10 +25,7 @@ export class DownloadList {
   async #refresh(pull: Pull): Promise<void> {
     const { atMs = Number.NEGATIVE_INFINITY } = pull.listed ?? {}
     if (this.#clock.monotonicMs() - atMs <= sourcePolicy.queueAgeMs) return
-    this.#listing ??= this.#list().finally(() => {
-      this.#listing = undefined
-    })
-    const blobs = (await this.#listing)
+    const blobs = (await this.#list())
       .filter(({ digest }) => !pull.hasArrived(digest))
       .map(({ digest, sizeBytes, reachedBytes }) => ({ digest, remainingBytes: sizeBytes - reachedBytes }))
     pull.listed = { blobs, atMs: this.#clock.monotonicMs() }

@@ -1,6 +1,7 @@
 import type { ImageView, NodeView } from '../../base/core/ops-view.ts'
 import { type OutageReadiness, outageReadiness } from '../../base/core/outage-readiness.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { shareRunning } from '../../base/system/shared-reads.ts'
 import type { ClusterLoad } from '../../mirror/activity/cluster-load.ts'
 import { isLongList } from './outage-outlook.ts'
 
@@ -16,7 +17,7 @@ export interface OutageCountSources extends Pick<NodeView, 'listImages'>, Pick<C
 /** Returns `NodeView.outage`. A count examines every image, so concurrent viewers share one, and that of a long list is cached. */
 export function outageCounter(sources: OutageCountSources): () => Promise<OutageReadiness> {
   const { clock } = sources
-  let running: Promise<OutageReadiness> | undefined
+  const countOnce = shareRunning(count)
   let cached: { readonly result: OutageReadiness; readonly untilMs: number } | undefined
 
   async function count(): Promise<OutageReadiness> {
@@ -37,9 +38,6 @@ export function outageCounter(sources: OutageCountSources): () => Promise<Outage
 
   return async () => {
     if (cached !== undefined && clock.monotonicMs() < cached.untilMs) return cached.result
-    running ??= count().finally(() => {
-      running = undefined
-    })
-    return running
+    return countOnce()
   }
 }

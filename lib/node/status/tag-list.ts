@@ -1,6 +1,7 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { type CatalogService, type CatalogTag, nameOfImage } from '../../base/core/cluster.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { shareRunning } from '../../base/system/shared-reads.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 
 /** Reading the clock costs more than processing one tag. */
@@ -24,7 +25,7 @@ export class TagList {
   readonly #catalog: CatalogService
   readonly #clock: Clock
   #made: BuiltList | undefined
-  #making: Promise<BuiltList> | undefined
+  readonly #rebuild = shareRunning(() => this.#make())
 
   constructor(catalog: CatalogService, clock: Clock) {
     this.#catalog = catalog
@@ -45,10 +46,8 @@ export class TagList {
     if (this.#made !== undefined && this.#clock.monotonicMs() < this.#made.untilMs) {
       return Promise.resolve(this.#made)
     }
-    this.#making ??= this.#make().finally(() => {
-      this.#making = undefined
-    })
-    return this.#made === undefined ? this.#making : Promise.race([this.#making, this.#former(this.#made)])
+    const making = this.#rebuild()
+    return this.#made === undefined ? making : Promise.race([making, this.#former(this.#made)])
   }
 
   /** Resolves with the previous list after one turn of the event loop, in case rebuilding takes longer. */

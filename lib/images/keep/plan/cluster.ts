@@ -71,15 +71,11 @@ export const claimMark = (registry: string, digest: Digest, value = 1): CatalogM
 /** Returns the nodes that announce `reportingMark` for a registry, and whether those are all. It caches its results. */
 export function reportersOf(cluster: KeepCluster) {
   const known = new Map<string, { readonly peers: ReadonlySet<PeerId>; readonly areAll: boolean }>()
-  return (registry: string) => {
-    let found = known.get(registry)
-    if (found === undefined) {
+  return (registry: string) =>
+    known.getOrInsertComputed(registry, () => {
       const peers = new Set(cluster.marked(reportingMark(registry)).map(({ node }) => node.peerId))
-      found = { peers, areAll: cluster.nodes(registry).every(({ peerId }) => peers.has(peerId)) }
-      known.set(registry, found)
-    }
-    return found
-  }
+      return { peers, areAll: cluster.nodes(registry).every(({ peerId }) => peers.has(peerId)) }
+    })
 }
 
 /** The users of a build, and the tags under which they can pull it. */

@@ -66,12 +66,9 @@ export class AgreedMaps {
     const needsPieces = body.start > 0 || body.end < body.sizeBytes - 1
     if (kept?.map.sizeBytes === body.sizeBytes && (!needsPieces || verifiesRanges(kept.map))) return kept
     const key = `${digest} ${needsPieces}`
-    let asking = this.#asking.get(key)
-    if (asking === undefined) {
-      asking = this.#vote(job, needsPieces).finally(() => this.#asking.delete(key))
-      this.#asking.set(key, asking)
-    }
-    return asking
+    return this.#asking.getOrInsertComputed(key, () =>
+      this.#vote(job, needsPieces).finally(() => this.#asking.delete(key)),
+    )
   }
 
   /**
