@@ -1,5 +1,5 @@
 import type { NodeConfig } from '../../base/core/config.ts'
-import { hasChange } from '../../base/core/versions.ts'
+import { hasChange, parseRelease } from '../../base/core/versions.ts'
 import { type HostsSupport, hostsSupportOf } from '../hosts-toml/hosts-support.ts'
 import { ignoresEmptyServer } from '../hosts-toml/k3s-rules.ts'
 import { ContainerdClient } from '../stores/containerd/client.ts'
@@ -28,8 +28,8 @@ export function dropInDirOf([major, minor]: ContainerdVersion, patch = 0): strin
 
 /** Parses `v2.1.9+unknown` as [2, 1]. Undefined if the text contains no version. */
 export function parseContainerdVersion(text: string): ContainerdVersion | undefined {
-  const match = /(\d+)\.(\d+)/.exec(text)
-  return match === null ? undefined : [Number(match[1]), Number(match[2])]
+  const release = parseRelease(text)
+  return release && [release[0], release[1]]
 }
 
 /** Queries the features of hosts.toml that depend on containerd's version. Undefined if containerd is unreachable. */
@@ -52,18 +52,18 @@ export async function askContainerd(socket: string): Promise<RunningContainerd> 
   using client = new ContainerdClient(socket)
   const text = await probeVersion(client, socket)
   const version = parseContainerdVersion(text)
-  const patch = /\d+\.\d+\.(\d+)/.exec(text)?.[1]
+  const patch = parseRelease(text)?.[2]
   const plugins = await client.plugins('io.containerd.cri.v1', 'io.containerd.grpc.v1')
   const ours = [criPlugins.images, criPlugins.old].flatMap(
     (name) => plugins.find(({ type, id }) => `${type}.${id}` === name) ?? [],
   )
   const criProblem = ours.map(({ initErr }) => initErr?.message ?? '').find((message) => message !== '')
-  const dropInDir = version && dropInDirOf(version, Number(patch ?? 0))
+  const dropInDir = version && dropInDirOf(version, patch)
   const discards = ours[0]?.exports.DiscardUnpackedLayers
   // A binary without a version is a custom build, and probably recent.
   return {
     version: version ?? [2, 0],
-    patch: patch === undefined ? undefined : Number(patch),
+    patch,
     criProblem,
     ...(dropInDir && { dropInDir }),
     ...(ignoresEmptyServer(text) && { ignoresEmptyServer: true }),

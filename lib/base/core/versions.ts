@@ -7,7 +7,11 @@ export function isOlder(version: string, other: string): boolean {
   return sortable(version).localeCompare(sortable(other), 'en', { numeric: true }) < 0
 }
 
-export type ContainerdRelease = readonly [major: number, minor: number, patch: number]
+export type ContainerdRelease = readonly [major: number, minor: number, patch?: number]
+
+/** Parses the first version in a text, such as `v2.1.9+unknown`. */
+export const parseRelease = (text: string) =>
+  /\d+\.\d+(?:\.\d+)?/.exec(text)?.[0].split('.').map(Number) as ContainerdRelease | undefined
 
 /**
  * Whether a version of containerd includes a change.
@@ -15,9 +19,9 @@ export type ContainerdRelease = readonly [major: number, minor: number, patch: n
  * @param backports the first release with it in each older series
  */
 export function hasChange(
-  [major, minor, patch]: ContainerdRelease,
-  since: ContainerdRelease,
-  ...backports: ContainerdRelease[]
+  [major, minor, patch = 0]: ContainerdRelease,
+  since: Required<ContainerdRelease>,
+  ...backports: Required<ContainerdRelease>[]
 ): boolean {
   if ((major - since[0] || minor - since[1] || patch - since[2]) >= 0) return true
   return backports.some((first) => major === first[0] && minor === first[1] && patch >= first[2])

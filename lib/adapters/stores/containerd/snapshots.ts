@@ -5,7 +5,7 @@ import { type ServiceError, status } from '@grpc/grpc-js'
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../../base/core/errors.ts'
 import type { ImageTarget } from '../../../base/core/image-writer.ts'
-import { hasChange } from '../../../base/core/versions.ts'
+import { hasChange, parseRelease } from '../../../base/core/versions.ts'
 import {
   type ContainerdClient,
   callBounds,
@@ -49,8 +49,8 @@ const methods = {
  * leave a committed snapshot incomplete. Before 1.7.17, a pull does not lease the snapshots that it reuses, so a release could fail it.
  */
 export function unpackObstacle(version: string, snapshotter: string): string | undefined {
-  const [major = 0, minor = 0, patch = 0] = /\d+\.\d+\.\d+/.exec(version)?.[0].split('.').map(Number) ?? []
-  if (!hasChange([major, minor, patch], [1, 7, 17])) return `containerd ${version} is older than 1.7.17`
+  if (!hasChange(parseRelease(version) ?? [0, 0], [1, 7, 17]))
+    return `containerd ${version} is older than 1.7.17`
   return snapshotter === 'overlayfs' || snapshotter === 'native'
     ? undefined
     : `the snapshotter ${snapshotter} is not supported`

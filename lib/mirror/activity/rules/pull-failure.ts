@@ -208,7 +208,8 @@ function ofRejection(
         pod: 'renew the pull secret, or create it if it does not exist',
         host: `renew ${secret()}`,
       })
-  const subjects = obstacle?.ifBroken && obstacle.subject ? [...named, obstacle.subject] : named
+  const ofObstacle = obstacle?.ifBroken && obstacle.subject ? [obstacle.subject] : []
+  const subjects = [...named, ...ofObstacle]
   const otherwise = (condition: string) =>
     obstacle?.ifBroken === undefined ? '' : `; ${condition}, ${obstacle.ifBroken}`
   if (response === 'limited')
@@ -216,7 +217,7 @@ function ofRejection(
   if (response === 'failed')
     return {
       reason: `${host} responds with a server error`,
-      subjects: subjects.slice(named.length),
+      subjects: ofObstacle,
       fix: `repair the registry${otherwise("to start the image from the cluster's copy instead")}`,
     }
   if (response === 'refused')
