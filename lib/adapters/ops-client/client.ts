@@ -148,12 +148,7 @@ export function createOpsClient(socketPath: string, timeoutMs?: number): OpsClie
     transfers: () => json('/api/v1/transfers'),
     history: () => json('/api/v1/history'),
     activity: () => json('/api/v1/activity'),
-    cluster: () =>
-      json<ClusterHealthView>('/api/v1/cluster').catch((error: StarlingError) => {
-        if (error.code !== 'NOT_FOUND') throw error
-        const hint = 'upgrade and restart it, or run the command on a newer node'
-        throw new StarlingError('NOT_FOUND', 'the running node does not report cluster health', { hint })
-      }),
+    cluster: () => json('/api/v1/cluster'),
     explain: (query) => json(`/api/v1/explain/${encodeURIComponent(query)}`),
     events,
     ready: () => json('/readyz', [200, 503]),

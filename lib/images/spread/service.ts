@@ -80,12 +80,8 @@ export function createSpreadService(options: SpreadOptions): SpreadService {
     try {
       const [text] = await rpc.request(peerId, rpcProtocols.spread, frame, { timeoutMs, maxAnswerSizeBytes })
       return text === undefined || text.length === 0 ? undefined : readAnswer(text)
-    } catch (error) {
-      const cause = error instanceof StarlingError ? error.cause : undefined
-      const isOld = cause instanceof Error && cause.name === 'UnsupportedProtocolError'
-      return isOld
-        ? { refused: 'this version of Starling does not support spread; upgrade the node' }
-        : undefined
+    } catch {
+      return undefined
     }
   }
 

@@ -1,4 +1,3 @@
-import { describeError, StarlingError } from '../../../base/core/errors.ts'
 import type { RepairActions } from '../../../base/core/repair.ts'
 import type { PodObject } from '../plan/objects.ts'
 import { isPodReady, nodeOf } from '../plan/rollout.ts'
@@ -19,11 +18,5 @@ export async function callAgent<Action extends keyof RepairActions>(
   action: Action,
   request: RepairActions[Action][0],
 ): Promise<RepairActions[Action][1]> {
-  const response = await tools
-    .starling(pod, ['installer', 'repair-step', action, JSON.stringify(request)])
-    .catch((error: unknown) => {
-      if (!/unknown command/.test(describeError(error))) throw error
-      throw new StarlingError('INSTALL_FAILED', 'this version of Starling cannot repair images; upgrade it')
-    })
-  return JSON.parse(response)
+  return JSON.parse(await tools.starling(pod, ['installer', 'repair-step', action, JSON.stringify(request)]))
 }
