@@ -1,5 +1,5 @@
-import { ignoreErrors } from '../core/errors.ts'
 import { isDigest } from '../core/digest.ts'
+import { ignoreErrors } from '../core/errors.ts'
 import type { ImageTarget, StoredBlob } from '../core/image-writer.ts'
 import { isObject } from '../core/is-object.ts'
 import { isManifestMediaType, mediaTypes } from '../core/media-types.ts'
@@ -38,7 +38,7 @@ export function formatDescriptor({ mediaType, digest, sizeBytes }: ImageTarget) 
 
 export function parseDescriptor(value: unknown): Descriptor | undefined {
   const { mediaType, digest, size, platform } = (value ?? {}) as Record<string, unknown>
-  if (typeof digest !== 'string' || !isDigest(digest)) return undefined
+  if (!isDigest(digest)) return undefined
   if (typeof size !== 'number' || !Number.isSafeInteger(size) || size < 0) return undefined
   const type = typeof mediaType === 'string' ? mediaType : mediaTypes.ociManifest
   return { mediaType: type, digest, sizeBytes: size, platform: readPlatform(platform) }

@@ -8,8 +8,8 @@ export const digestSizeBytes = 32
 
 const pattern = /^sha256:[0-9a-f]{64}$/
 
-export function isDigest(text: string): text is Digest {
-  return text.length === 71 && pattern.test(text)
+export function isDigest(text: unknown): text is Digest {
+  return typeof text === 'string' && text.length === 71 && pattern.test(text)
 }
 
 /** @throws StarlingError DIGEST_INVALID */

@@ -158,7 +158,6 @@ export function latestUsers(
 
 const isTime = (value: unknown): value is number =>
   Number.isInteger(value) && (value as number) >= 0 && (value as number) < maxTimeMs
-const isDigestText = (value: unknown): value is Digest => typeof value === 'string' && isDigest(value)
 const isKeptUser = (value: unknown): value is KeptUser =>
   isObject(value) && isUserId(value.id) && isTime(value.lastUsedMs)
 const isKeptTag = (value: unknown): value is KeptTag =>
@@ -174,10 +173,10 @@ export function parseKeptImage(value: unknown): KeptImage | undefined {
     registry.length + repository.length <= maxNameLength &&
     isRegistryHost(registry) &&
     isRepository(repository) &&
-    isDigestText(digest) &&
+    isDigest(digest) &&
     Array.isArray(path) &&
     path.length <= maxPathLength &&
-    path.every(isDigestText) &&
+    path.every(isDigest) &&
     Array.isArray(tags) &&
     tags.length <= maxKeptTags &&
     tags.every(isKeptTag) &&

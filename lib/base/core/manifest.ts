@@ -1,5 +1,5 @@
-import { ignoreErrors } from './errors.ts'
 import { type Digest, isDigest } from './digest.ts'
+import { ignoreErrors } from './errors.ts'
 import { isObject } from './is-object.ts'
 import { isManifestMediaType, maxManifestSizeBytes, mediaTypes } from './media-types.ts'
 
@@ -17,7 +17,7 @@ function childrenOf(list: readonly unknown[]): Required<Omit<ParsedManifest, 'me
   const childSizes: number[] = []
   for (const entry of list) {
     const { digest, size } = (entry ?? {}) as { digest?: unknown; size?: unknown }
-    if (typeof digest !== 'string' || !isDigest(digest)) continue
+    if (!isDigest(digest)) continue
     children.push(digest)
     childSizes.push(Number.isSafeInteger(size) ? (size as number) : Number.NaN)
   }

@@ -36,7 +36,7 @@ function isLoss(value: unknown): value is Loss {
   const { registry, repository, tag, digest, manifest, cause, atMs } = value
   return (
     [registry, repository, tag].every((text) => typeof text === 'string') &&
-    [digest, manifest].every((text) => typeof text === 'string' && isDigest(text)) &&
+    [digest, manifest].every(isDigest) &&
     lossCauses.some((known) => known === cause) &&
     typeof atMs === 'number' &&
     !Number.isNaN(new Date(atMs).getTime())

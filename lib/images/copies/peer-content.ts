@@ -72,8 +72,7 @@ export function peerContent(
       answer.body.resume()
       const { 'docker-content-digest': digest, 'content-type': mediaType = '' } = answer.headers
       const sizeBytes = Number(answer.headers['content-length'])
-      if (typeof digest === 'string' && isDigest(digest) && Number.isSafeInteger(sizeBytes))
-        return { mediaType, digest, sizeBytes }
+      if (isDigest(digest) && Number.isSafeInteger(sizeBytes)) return { mediaType, digest, sizeBytes }
       throw failure(formatReference(reference), 'the mirror returned no valid digest or size')
     },
     async has(kind, digest) {

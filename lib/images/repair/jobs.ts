@@ -63,11 +63,10 @@ interface Running {
 }
 
 const invalid = (field: string) => new StarlingError('USAGE', `the repair request has no valid ${field}`)
-const isDigestText = (value: unknown): value is Digest => typeof value === 'string' && isDigest(value)
 
 function parseTarget(value: unknown): RepairTarget {
   const { name, digest } = isObject(value) ? value : {}
-  if (typeof name !== 'string' || (digest !== undefined && !isDigestText(digest))) throw invalid('image')
+  if (typeof name !== 'string' || (digest !== undefined && !isDigest(digest))) throw invalid('image')
   return { name, digest }
 }
 
@@ -98,7 +97,7 @@ export class RepairJobs {
     if (typeof id !== 'string') throw invalid('id')
     if (action === 'repair-end') return this.#end(id, typeof pullError === 'string' ? pullError : undefined)
     if (action === 'repair-start') {
-      if (!Array.isArray(restored) || !restored.every(isDigestText)) throw invalid('list of layers')
+      if (!Array.isArray(restored) || !restored.every(isDigest)) throw invalid('list of layers')
       if (!this.#running.has(id)) this.#start(id, parseTarget(image), restored)
     }
     const running = this.#running.get(id)

@@ -83,7 +83,7 @@ export function readOrder(
 function isItem(value: unknown): value is SpreadItem {
   const { name, digest, named } = (value ?? {}) as Partial<SpreadItem>
   if (typeof name !== 'string' || typeof named !== 'boolean') return false
-  if (digest !== undefined && !(typeof digest === 'string' && isDigest(digest))) return false
+  if (digest !== undefined && !isDigest(digest)) return false
   const reference = tryParseReference(name)
   if (reference === undefined) return false
   const { tag, digest: written } = reference

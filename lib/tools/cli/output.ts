@@ -104,3 +104,5 @@ export function warnOnce(context: Pick<CliContext, 'note'>, text: string, cases:
   const separator = cases.length > 1 ? '\n  ' : ' '
   if (cases.length > 0) context.note([`warning: ${text}:`, ...cases].map(printable).join(separator))
 }
+
+export const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`

@@ -11,8 +11,8 @@ import type {
   InstallFinding,
   NodeInspection,
 } from '../../../lib/tools/cluster-installer/plan/facts.ts'
-import { newNodesText } from '../../../lib/tools/cluster-installer/plan/new-node-values.ts'
 import { planInstall } from '../../../lib/tools/cluster-installer/plan/plan.ts'
+import { newNodesText } from '../../../lib/tools/cluster-installer/plan/value-texts.ts'
 import { type ChartValues, peerPortsText } from '../../../lib/tools/cluster-installer/plan/values.ts'
 import { readChart } from '../../../lib/tools/cluster-installer/release.ts'
 

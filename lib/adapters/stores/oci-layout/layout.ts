@@ -76,7 +76,7 @@ export async function indexStamp(path: string): Promise<string> {
 function imageOf(entry: unknown): StoreImage | undefined {
   const { digest, annotations } = (entry ?? {}) as { digest?: unknown; annotations?: unknown }
   const name = nameOf(annotations)
-  if (typeof digest !== 'string' || !isDigest(digest) || name === undefined) return undefined
+  if (!isDigest(digest) || name === undefined) return undefined
   const kept = keptCopyOf(annotations as Labels)
   if (kept?.digest === digest) return keptStoreImage(layoutNamespace, name, kept)
   // A layout has no source labels, so only the image's labels show that Starling has copied it from a peer.

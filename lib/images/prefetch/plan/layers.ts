@@ -26,8 +26,7 @@ export function chainedLayers(
   const chain: ChainedLayer[] = []
   for (const [index, diffId] of diffIds.entries()) {
     const blob = parseDescriptor(layers[index])
-    if (!blob || !layerType.test(blob.mediaType) || typeof diffId !== 'string' || !isDigest(diffId))
-      return undefined
+    if (!blob || !layerType.test(blob.mediaType) || !isDigest(diffId)) return undefined
     const parentId = chain.at(-1)?.chainId
     const chainId = parentId ? (`sha256:${hash('sha256', `${parentId} ${diffId}`)}` as Digest) : diffId
     const { mediaType, digest, sizeBytes } = blob

@@ -18,6 +18,7 @@ import { fetchOutageReadiness } from '../lists.ts'
 import { parseDuration } from '../option-values.ts'
 import { outageLines } from '../outage-text.ts'
 import {
+  counted,
   formatAge,
   formatFacts,
   formatTable,
@@ -240,8 +241,6 @@ function flightsText(flights: readonly FlightView[]): string | readonly string[]
   const more = flights.length - lines.length
   return more > 0 ? [...lines, `and ${more} more`] : lines
 }
-
-const counted = (count: number, what: string) => `${count} ${what}${count === 1 ? '' : 's'}`
 
 function importsText(imports: ImportView | undefined): readonly string[] {
   if (imports === undefined) return ['the images directory is not watched']

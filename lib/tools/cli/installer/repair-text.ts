@@ -5,9 +5,7 @@ import type { ImageCount } from '../../cluster-installer/repair/plan/image-count
 import { nameOf } from '../../cluster-installer/repair/plan/pod-images.ts'
 import { registryBytes } from '../../cluster-installer/repair/plan/queue.ts'
 import type { RepairPlan, RepairResult, UnrepairedImage } from '../../cluster-installer/repair/repair.ts'
-import { formatTable, printable } from '../output.ts'
-
-const counted = (count: number, noun: string) => `${count} ${noun}${count === 1 ? '' : 's'}`
+import { counted, formatTable, printable } from '../output.ts'
 
 function countText({ names, otherBuilds }: ImageCount): string {
   if (otherBuilds.length === 0) return counted(names.length, 'image')
