@@ -8,7 +8,7 @@ import { spreads } from '../../base/core/api/spread.ts'
 import { health, ready, status } from '../../base/core/api/status.ts'
 import { registrySummary } from '../../base/core/api/store.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import type { ListQuery, NodeView, Page } from '../../base/core/ops-view.ts'
+import type { NodeView, Page } from '../../base/core/ops-view.ts'
 import {
   imagesQueryOf,
   listParameters,
@@ -47,30 +47,37 @@ export interface GetRoute {
   readonly answer: (view: NodeView, asked: RouteRequest) => Promise<RouteResponse<unknown>>
 }
 
-interface RouteDetails {
-  readonly parameters?: readonly QueryParameter[]
-  readonly otherStatuses?: readonly number[]
-}
-
 function route<T>(
   path: string,
   summary: string,
   schema: TypedSchema<T>,
-  answer: (view: NodeView, asked: RouteRequest) => RouteResponse<T> | Promise<RouteResponse<T>>,
-  { parameters = [], otherStatuses = [] }: RouteDetails = {},
+  read: (view: NodeView, asked: RouteRequest) => T | Promise<T>,
 ): GetRoute {
-  const asked = async (view: NodeView, question: RouteRequest) => answer(view, question)
-  return { path, summary, parameters, schema: schema.json, otherStatuses, answer: asked }
+  const answer: GetRoute['answer'] = async (view, asked) => ({ body: await read(view, asked) })
+  return { path, summary, parameters: [], schema: schema.json, otherStatuses: [], answer }
+}
+
+interface ListSource<T, Q> {
+  readonly parameters: readonly QueryParameter[]
+  readonly queryOf: (query: Query) => Q | undefined
+  readonly all: (view: NodeView) => readonly T[] | Promise<readonly T[]>
+  readonly page: (view: NodeView, query: Q) => Page<T> | Promise<Page<T>>
 }
 
 /** Responds with the requested page, or with the entire list if there is no query. */
-async function listed<T, Q extends ListQuery>(
-  query: Q | undefined,
-  all: () => readonly T[] | Promise<readonly T[]>,
-  part: (query: Q) => Page<T> | Promise<Page<T>>,
-): Promise<RouteResponse<readonly T[]>> {
-  const { total, items } = query === undefined ? { total: undefined, items: await all() } : await part(query)
-  return { body: items, headers: { 'x-total-count': String(total ?? items.length) } }
+function listRoute<T, Q>(
+  path: string,
+  summary: string,
+  item: TypedSchema<T>,
+  source: ListSource<T, Q>,
+): GetRoute {
+  const answer: GetRoute['answer'] = async (view, asked) => {
+    const query = source.queryOf(asked.query)
+    const page = query === undefined ? undefined : await source.page(view, query)
+    const body = page?.items ?? (await source.all(view))
+    return { body, headers: { 'x-total-count': String(page?.total ?? body.length) } }
+  }
+  return { path, summary, parameters: source.parameters, schema: list(item).json, otherStatuses: [], answer }
 }
 
 /** @throws StarlingError USAGE */
@@ -83,51 +90,28 @@ function imageIn({ name }: RouteRequest): string {
 }
 
 export const getRoutes: readonly GetRoute[] = [
-  route('/api/v1/status', 'Node status and current problems', status, (view) => ({
-    body: view.status(),
-  })),
-  route(
-    '/api/v1/cluster',
-    'Health, version and traffic totals of every node',
-    clusterHealth,
-    async (view) => ({ body: await view.cluster() }),
+  route('/api/v1/status', 'Node status and current problems', status, (view) => view.status()),
+  route('/api/v1/cluster', 'Health, version and traffic totals of every node', clusterHealth, (view) =>
+    view.cluster(),
   ),
-  route(
-    '/api/v1/peers',
-    'Known cluster members, including this node',
-    list(peer),
-    (view, { query }) =>
-      listed(
-        peersQueryOf(query),
-        () => view.peers(),
-        (part) => view.listPeers(part),
-      ),
-    { parameters: [...listParameters, stateParameter] },
-  ),
-  route(
-    '/api/v1/registries',
-    'Mirrored registries, with tag and digest counts',
-    list(registrySummary),
-    (view, { query }) =>
-      listed(
-        listQueryOf(query),
-        () => view.registries(),
-        (part) => view.listRegistries(part),
-      ),
-    { parameters: listParameters },
-  ),
-  route(
-    '/api/v1/images',
-    'Images and the nodes that hold them',
-    list(image),
-    (view, { query }) =>
-      listed(
-        imagesQueryOf(query),
-        async () => (await view.listImages({})).items,
-        (part) => view.listImages(part),
-      ),
-    { parameters: [...listParameters, lostParameter] },
-  ),
+  listRoute('/api/v1/peers', 'Known cluster members, including this node', peer, {
+    parameters: [...listParameters, stateParameter],
+    queryOf: peersQueryOf,
+    all: (view) => view.peers(),
+    page: (view, query) => view.listPeers(query),
+  }),
+  listRoute('/api/v1/registries', 'Mirrored registries, with tag and digest counts', registrySummary, {
+    parameters: listParameters,
+    queryOf: listQueryOf,
+    all: (view) => view.registries(),
+    page: (view, query) => view.listRegistries(query),
+  }),
+  listRoute('/api/v1/images', 'Images and the nodes that hold them', image, {
+    parameters: [...listParameters, lostParameter],
+    queryOf: imagesQueryOf,
+    all: async (view) => (await view.listImages({})).items,
+    page: (view, query) => view.listImages(query),
+  }),
   route(
     '/api/v1/outage',
     'Images in use that could start without their registry',
@@ -135,56 +119,50 @@ export const getRoutes: readonly GetRoute[] = [
     async (view) => {
       if (view.outage === undefined)
         throw new StarlingError('NOT_FOUND', 'the count of images in use is not available')
-      return { body: await view.outage() }
+      return view.outage()
     },
   ),
-  route('/api/v1/where/{image}', 'Nodes that hold an image or digest', where, (view, asked) => ({
-    body: view.where(imageIn(asked)),
-  })),
+  route('/api/v1/where/{image}', 'Nodes that hold an image or digest', where, (view, asked) =>
+    view.where(imageIn(asked)),
+  ),
   route(
     '/api/v1/explain/{image}',
     'How this node would pull an image, and recent requests for it',
     explain,
-    async (view, asked) => ({ body: await view.explain(imageIn(asked)) }),
+    (view, asked) => view.explain(imageIn(asked)),
   ),
-  route('/api/v1/transfers', 'Active and recent manifest and blob requests', transfers, (view) => ({
-    body: view.transfers(),
-  })),
-  route('/api/v1/pulls', 'Running image pulls in the cluster', pulls, async (view) => ({
-    body: await view.pulls(),
-  })),
-  route('/api/v1/spread', 'Pre-pull jobs that this node started or takes part in', spreads, (view) => ({
-    body: view.spread(),
-  })),
-  route('/api/v1/history', 'Requests and bytes per minute for the last 12 hours', history, (view) => ({
-    body: view.history(),
-  })),
-  route('/api/v1/activity', 'Cluster-wide traffic in the last hour', clusterActivity, async (view) => ({
-    body: await view.activity(),
-  })),
+  route('/api/v1/transfers', 'Active and recent manifest and blob requests', transfers, (view) =>
+    view.transfers(),
+  ),
+  route('/api/v1/pulls', 'Running image pulls in the cluster', pulls, (view) => view.pulls()),
+  route('/api/v1/spread', 'Pre-pull jobs that this node started or takes part in', spreads, (view) =>
+    view.spread(),
+  ),
+  route('/api/v1/history', 'Requests and bytes per minute for the last 12 hours', history, (view) =>
+    view.history(),
+  ),
+  route('/api/v1/activity', 'Cluster-wide traffic in the last hour', clusterActivity, (view) =>
+    view.activity(),
+  ),
   route(
     '/api/v1/drain-check/{node}',
     'Content that only the given node holds',
     drain,
-    async (view, { name }) => ({
-      body: (await view.thoroughDrainCheck?.(name)) ?? view.drainCheck(name),
-    }),
+    async (view, { name }) => (await view.thoroughDrainCheck?.(name)) ?? view.drainCheck(name),
   ),
   route(
     '/api/v1/requests/{id}',
     'Outcome of the request that had this ID in its Starling-Request header',
     request,
-    (view, { name }) => ({ body: view.request(name) }),
+    (view, { name }) => view.request(name),
   ),
-  route('/healthz', 'Liveness probe', health, () => ({ body: { healthy: true } })),
-  route(
-    '/readyz',
-    'Readiness probe',
-    ready,
-    (view) => {
+  route('/healthz', 'Liveness probe', health, () => ({ healthy: true })),
+  {
+    ...route('/readyz', 'Readiness probe', ready, (view) => view.ready()),
+    otherStatuses: [503],
+    async answer(view) {
       const body = view.ready()
       return { body, status: body.ready ? 200 : 503 }
     },
-    { otherStatuses: [503] },
-  ),
+  },
 ]
