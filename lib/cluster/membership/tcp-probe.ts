@@ -1,9 +1,9 @@
-import { connect } from 'node:net'
 import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { Endpoint } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock } from '../../base/core/ports.ts'
+import { connectError } from '../../base/system/connect-error.ts'
 import type { TcpProbeResult } from './machine/events.ts'
 
 /**
@@ -121,18 +121,10 @@ async function reachAny(endpoints: readonly Endpoint[], timeoutMs: number): Prom
   return results.includes('refused') ? 'refused' : 'silent'
 }
 
-function reach(endpoint: Endpoint, timeoutMs: number): Promise<PortState> {
-  return new Promise((resolve) => {
-    const socket = connect({ host: endpoint.host, port: endpoint.port })
-    const conclude = (result: PortState): void => {
-      clearTimeout(timer)
-      socket.destroy()
-      resolve(result)
-    }
-    const timer = setTimeout(conclude, timeoutMs, 'silent')
-    socket.once('connect', () => conclude('accepted'))
-    socket.on('error', (error) => conclude(systemErrorCode(error) === 'ECONNREFUSED' ? 'refused' : 'silent'))
-  })
+async function reach({ host, port }: Endpoint, timeoutMs: number): Promise<PortState> {
+  const error = await connectError({ host, port }, timeoutMs)
+  if (error === undefined) return 'accepted'
+  return systemErrorCode(error) === 'ECONNREFUSED' ? 'refused' : 'silent'
 }
 
 function delay(durationMs: number): Promise<undefined> {

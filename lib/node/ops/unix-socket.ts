@@ -1,9 +1,10 @@
 import { once } from 'node:events'
 import { chmod, lstat, mkdir, unlink } from 'node:fs/promises'
-import { connect, type Server } from 'node:net'
+import type { Server } from 'node:net'
 import { dirname } from 'node:path'
 import { advice } from '../../base/core/advice.ts'
 import { ignoreMissing, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
+import { connectError } from '../../base/system/connect-error.ts'
 
 const probeTimeoutMs = 1000
 
@@ -19,22 +20,12 @@ async function occupantOf(path: string): Promise<Occupant> {
   if (!stat.isSocket()) {
     throw socketFailed(path, 'already exists and is not a socket', 'move the file or change ops.socket')
   }
-  return new Promise((resolve, reject) => {
-    const probe = connect({ path })
-    const settle = (occupant: Occupant) => {
-      probe.destroy()
-      resolve(occupant)
-    }
-    probe.setTimeout(probeTimeoutMs, () => settle('alive'))
-    probe.once('connect', () => settle('alive'))
-    probe.once('error', (error) => {
-      const code = systemErrorCode(error)
-      if (code === 'ECONNREFUSED') settle('stale')
-      else if (code === 'ENOENT') settle('nothing')
-      else if (code === 'EAGAIN') settle('alive')
-      else reject(error)
-    })
-  })
+  const error = await connectError({ path }, probeTimeoutMs)
+  const code = systemErrorCode(error)
+  if (error === undefined || code === 'ETIMEDOUT' || code === 'EAGAIN') return 'alive'
+  if (code === 'ECONNREFUSED') return 'stale'
+  if (code === 'ENOENT') return 'nothing'
+  throw error
 }
 
 /**

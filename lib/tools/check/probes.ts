@@ -1,7 +1,8 @@
 import { createSocket } from 'node:dgram'
-import { connect, createServer } from 'node:net'
+import { createServer } from 'node:net'
 import { connectionProblem, describeError, systemErrorCode } from '../../base/core/errors.ts'
 import { type Endpoint, formatEndpoint } from '../../base/core/peer.ts'
+import { connectError } from '../../base/system/connect-error.ts'
 import { httpRequest } from '../../base/system/http-request.ts'
 
 const timeoutMs = 3000
@@ -24,17 +25,9 @@ export function bindError({ host, port }: Endpoint, transport: 'TCP' | 'UDP'): P
 }
 
 /** Returns why a TCP port is unreachable, or undefined if it accepts a connection. */
-export function connectProblem(host: string, port: number): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const socket = connect({ host, port, timeout: timeoutMs })
-    const end = (problem: string | undefined) => {
-      socket.destroy()
-      resolve(problem === undefined ? undefined : `${formatEndpoint({ host, port })} ${problem}`)
-    }
-    socket.once('connect', () => end(undefined))
-    socket.once('timeout', () => end('does not respond'))
-    socket.once('error', (error) => end(connectionProblem(error)))
-  })
+export async function connectProblem(host: string, port: number): Promise<string | undefined> {
+  const error = await connectError({ host, port }, timeoutMs)
+  return error && `${formatEndpoint({ host, port })} ${connectionProblem(error)}`
 }
 
 export interface RegistryTarget extends Endpoint {

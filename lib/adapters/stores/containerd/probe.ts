@@ -1,8 +1,7 @@
-import { once } from 'node:events'
 import { lstat, readFile } from 'node:fs/promises'
-import { connect } from 'node:net'
 import { dirname } from 'node:path'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
+import { connectError } from '../../../base/system/connect-error.ts'
 import type { ContainerdClient } from './client.ts'
 
 /**
@@ -13,12 +12,14 @@ export async function probeSocket(socket: string): Promise<void> {
   try {
     const stats = await lstat(socket)
     if (stats.isFile() || stats.isDirectory()) throw unavailable(`${socket} is not a socket`)
-    await dial(socket)
+    const error = await connectError({ path: socket }, 5000)
+    if (error !== undefined) throw error
   } catch (error) {
     if (error instanceof StarlingError) throw error
     const code = systemErrorCode(error)
     if (code === 'ENOENT' || code === 'ENOTDIR')
       throw unavailable(`${socket} does not exist`, 'is containerd running?')
+    if (code === 'ETIMEDOUT') throw unavailable(`timed out connecting to ${socket}`)
     if (code === 'EACCES')
       throw unavailable(
         `permission denied on ${socket}`,
@@ -57,13 +58,6 @@ export async function probeVersion(client: ContainerdClient, socket: string): Pr
   if (version === '')
     throw unavailable(`${socket} does not respond to the containerd API: it reported no version`)
   return version.slice(0, 64)
-}
-
-async function dial(socket: string): Promise<void> {
-  const connection = connect(socket)
-  connection.setTimeout(5000, () => connection.destroy(unavailable(`timed out connecting to ${socket}`)))
-  await once(connection, 'connect')
-  connection.destroy()
 }
 
 function unavailable(message: string, hint?: string, cause?: unknown): StarlingError {
