@@ -18,7 +18,6 @@ import { badFileNotes, bypassNotes, fallbackNotes, type HostsNote, lostEditNotes
 import { tlsOf } from './hosts-pem.ts'
 import { type HostsOperation, type HostsPlan, planHosts, type RefusedFolder } from './hosts-plan.ts'
 import { removeEmptyCertsDir } from './hosts-scratch.ts'
-import type { HostsSupport } from './hosts-support.ts'
 import { prepareHosts, tidyHosts } from './hosts-tidy.ts'
 import { fileName, recordOf } from './hosts-toml.ts'
 import { isK3sCertsDir } from './k3s-rules.ts'
@@ -30,25 +29,17 @@ import { removeProbeDirs } from './probe-hosts.ts'
 import { hostsWarnings } from './registries-limits.ts'
 import type { MirrorAccess } from './registry-hosts.ts'
 import { hasSecondEntry, withSecondEntry } from './second-entry.ts'
-import { wantedHosts } from './wanted-hosts.ts'
+import { type WantedOptions, wantedHosts } from './wanted-hosts.ts'
 import { wildcardCopies } from './wildcard-copies.ts'
 
 /** The number of plans for a directory that keeps changing. A node's next poll continues. */
 const maxPlans = 3
 
-export interface ConfigureOptions {
-  readonly config: NodeConfig
-  readonly registries: RegistriesPlan
+export interface ConfigureOptions extends Omit<WantedOptions, 'certsDir' | 'mirror'> {
   /** Overrides `config.certsDir`. */
   readonly certsDir?: string
-  /** Docker's `certs.d`, which is second in the default `config_path` from containerd 2.2. */
-  readonly dockerDir?: string
   /** Plans without changing any file. */
   readonly dryRun?: boolean
-  /** Omits the local mirror, for use when the node stops. */
-  readonly withoutMirror?: boolean
-  /** Queries containerd, only if a file depends on its version. Without a result, the files suit every version. */
-  readonly askHostsSupport?: () => Promise<HostsSupport | undefined>
   /** The registries that the cluster uses, the most important first. See wildcard-copies.ts. */
   readonly usedRegistries?: readonly string[] | undefined
   /** Omits the copies of `_default`, also the existing ones. */

@@ -29,14 +29,17 @@ import { isK3sCertsDir } from './k3s-rules.ts'
 import { withRegistryLogin } from './nerdctl-rules.ts'
 import { blockSettingsOf, desiredHosts, type HostsOptions, type MirrorAccess } from './registry-hosts.ts'
 
-interface WantedOptions {
+export interface WantedOptions {
   readonly config: NodeConfig
   readonly registries: RegistriesPlan
   readonly certsDir: string
+  /** Docker's `certs.d`, which is second in the default `config_path` from containerd 2.2. */
   readonly dockerDir?: string
   /** Undefined if no registry is shared. */
   readonly mirror: MirrorAccess | undefined
+  /** Omits the local mirror, for use when the node stops. */
   readonly withoutMirror?: boolean
+  /** Queries containerd, only if a file depends on its version. Without a result, the files suit every version. */
   readonly askHostsSupport?: () => Promise<HostsSupport | undefined>
 }
 

@@ -1,4 +1,5 @@
 import type { TLSSocket } from 'node:tls'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { type ChannelRole, signChannelProof, verifyChannelProof } from '../trust/channel-proof.ts'
 import type { Identity } from '../trust/identity.ts'
@@ -33,11 +34,7 @@ export function provedIdentity(
 ): PeerId | undefined {
   if (typeof header !== 'string' || socket.getProtocol() !== 'TLSv1.3') return undefined
   const [peerId = '', signature = ''] = header.split('.')
-  try {
-    const proof = Buffer.from(signature, 'base64url')
-    const isProved = verifyChannelProof(peerId as PeerId, proof, role, bindingOf(socket))
-    return isProved ? (peerId as PeerId) : undefined
-  } catch {
-    return undefined
-  }
+  const proof = Buffer.from(signature, 'base64url')
+  const isProved = ignoreErrors(() => verifyChannelProof(peerId as PeerId, proof, role, bindingOf(socket)))
+  return isProved ? (peerId as PeerId) : undefined
 }

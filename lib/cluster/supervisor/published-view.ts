@@ -11,12 +11,10 @@ const hashes = new WeakMap<ClusterState, string>()
 
 /** Returns the view that nodes receive for this state, with its revision. */
 export function publishedView(state: ClusterState): PublishedView {
-  const known = views.get(state)
-  if (known !== undefined) return known
-  const view = viewOf(state)
-  const made = { view, revision: revisionOf(view), revoked: closedNames(view.revocations) }
-  views.set(state, made)
-  return made
+  return views.getOrInsertComputed(state, () => {
+    const view = viewOf(state)
+    return { view, revision: revisionOf(view), revoked: closedNames(view.revocations) }
+  })
 }
 
 /** Memoized `stateHash`. */

@@ -1,4 +1,3 @@
-import { X509Certificate } from 'node:crypto'
 import type { CredentialSet } from '../../base/core/credentials.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { Clock, Logger, Service, Subscribable } from '../../base/core/ports.ts'
@@ -8,6 +7,7 @@ import { issueClientCertificate, issueServingCertificate } from '../trust/certif
 import type { AuthorityEntry } from '../trust/cluster-state.ts'
 import type { ClusterStore } from './cluster-store.ts'
 import { validityUnder } from './issuer.ts'
+import { renewalDueMs } from './renewal.ts'
 
 const pollIntervalMs = 60_000
 
@@ -45,11 +45,7 @@ export async function createServerCertificates(
     }
   }
 
-  function isDue(): boolean {
-    const { validFromDate, validToDate } = new X509Certificate(value.current().serving.certPem)
-    const lifeMs = validToDate.getTime() - validFromDate.getTime()
-    return clock.wallMs() >= validFromDate.getTime() + (2 / 3) * lifeMs
-  }
+  const isDue = () => clock.wallMs() >= renewalDueMs([value.current().serving.certPem], 0).dueMs
 
   const poll = new Poll(pollIntervalMs, async () => {
     const wanted = store.current().authority

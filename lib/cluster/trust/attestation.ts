@@ -1,6 +1,6 @@
 import { createHash, createPrivateKey, sign, type X509Certificate } from 'node:crypto'
 import type { CredentialSet } from '../../base/core/credentials.ts'
-import { StarlingError } from '../../base/core/errors.ts'
+import { ignoreErrors, StarlingError } from '../../base/core/errors.ts'
 import type { Attestation } from '../../base/core/messaging.ts'
 import { type PeerId, peerIdFromPublicKey, publicKeySizeBytes } from '../../base/core/peer-id.ts'
 import { FieldWriter, readVersioned } from '../../base/core/wire.ts'
@@ -196,11 +196,7 @@ function readDer(der: Uint8Array): X509Certificate {
 }
 
 function verifyIdentity(publicKey: Uint8Array, message: Uint8Array, signature: Uint8Array): boolean {
-  try {
-    return verifyWithKey(ed25519PublicKey(publicKey), message, signature)
-  } catch {
-    return false
-  }
+  return ignoreErrors(() => verifyWithKey(ed25519PublicKey(publicKey), message, signature)) === true
 }
 
 function signedByCertificate(publicKey: Uint8Array, leaf: X509Certificate): Uint8Array {

@@ -5,6 +5,7 @@ import { createPrivateKey, randomBytes, type X509Certificate } from 'node:crypto
 import { canonicalIp } from '../../base/config/ip.ts'
 import { type BootKeyKind, bootCommonNames, bootFileNames } from '../../base/core/boot-entry.ts'
 import type { KeyPair } from '../../base/core/credentials.ts'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { certificatesIn, extensionsOf, isIssuedBy, isNamedBy } from './certificate-chain.ts'
 import { issueClientCertificate, issueServingCertificate, makeRoot, type Validity } from './certificates.ts'
 import { authorityDays } from './init.ts'
@@ -120,13 +121,8 @@ function usablePair(data: BootData, name: string, nowMs: number): UsablePair | u
   const [[certificate], [ca]] = [certificatesIn(certPem), certificatesIn(data['ca.crt'])]
   if (certificate === undefined || ca === undefined) return undefined
   if (nowMs >= certificate.validToDate.getTime() || !isIssuedBy(certificate, ca)) return undefined
-  try {
-    return certificate.checkPrivateKey(createPrivateKey(keyPem))
-      ? { certPem, keyPem, certificate }
-      : undefined
-  } catch {
-    return undefined
-  }
+  const hasKey = ignoreErrors(() => certificate.checkPrivateKey(createPrivateKey(keyPem)))
+  return hasKey ? { certPem, keyPem, certificate } : undefined
 }
 
 function hostsOf(certificate: X509Certificate): string[] {

@@ -1,5 +1,5 @@
-import { ignoreErrors } from '../../base/core/errors.ts'
 import { createHash, X509Certificate } from 'node:crypto'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { extensionIds, readCertificateExtensions } from './certificate-extensions.ts'
 import { keyProblemOf } from './key-signature.ts'
 
@@ -176,11 +176,7 @@ class ChainSearch {
 }
 
 export function isIssuedBy(certificate: X509Certificate, issuer: X509Certificate): boolean {
-  try {
-    return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)
-  } catch {
-    return false
-  }
+  return ignoreErrors(() => certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)) === true
 }
 
 function issuerOf(certificate: X509Certificate): string {

@@ -1,3 +1,4 @@
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { readCertificateExtensions } from './certificate-extensions.ts'
 
 /**
@@ -8,9 +9,5 @@ export const serverRoleUri = 'starling-role:server'
 
 /** Whether a DER certificate has the server role. Returns false if it is malformed. */
 export function isServerCertificate(der: Uint8Array): boolean {
-  try {
-    return readCertificateExtensions(der).uris.includes(serverRoleUri)
-  } catch {
-    return false
-  }
+  return ignoreErrors(() => readCertificateExtensions(der).uris.includes(serverRoleUri)) === true
 }

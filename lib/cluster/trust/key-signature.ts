@@ -1,4 +1,5 @@
 import { constants, createPublicKey, type KeyObject, sign, verify } from 'node:crypto'
+import { ignoreErrors } from '../../base/core/errors.ts'
 
 /** DER of a SubjectPublicKeyInfo for Ed25519 up to the 32 bytes of the key (RFC 8410 §4). */
 const ed25519SpkiPrefix = Buffer.from('302a300506032b6570032100', 'hex')
@@ -30,11 +31,7 @@ export function signWithKey(
 
 /** Verifies a signature from `signWithKey`. Returns false if it is invalid or malformed. */
 export function verifyWithKey(key: KeyObject, message: Uint8Array, signature: Uint8Array): boolean {
-  try {
-    return verify(hashFor(key), message, { key, ...paddingFor(key) }, signature)
-  } catch {
-    return false
-  }
+  return ignoreErrors(() => verify(hashFor(key), message, { key, ...paddingFor(key) }, signature)) === true
 }
 
 /**

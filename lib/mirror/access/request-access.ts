@@ -6,7 +6,7 @@ import type { AccessSettings } from '../../base/core/settings.ts'
 import type { OpenImages } from './open-images.ts'
 import { type ManifestStore, PulledManifests } from './pulled-manifests.ts'
 import { type BlobFacts, blobAccess, mayShareLayers } from './rules/blob-access.ts'
-import { imageAccess, isGuarded, isListedPrivate, type RepositoryName } from './rules/image-access.ts'
+import { imageAccess, isGuarded, type RepositoryName } from './rules/image-access.ts'
 import { byDigest, type ManifestName } from './verdict.ts'
 
 export interface RequestAccessOptions extends ManifestStore {
@@ -40,10 +40,6 @@ export class RequestAccess {
   /** Can the registry have private images? */
   guards(registry: string): boolean {
     return isGuarded(this.#options.settings(), registry)
-  }
-
-  isListed(name: RepositoryName): boolean {
-    return isListedPrivate(this.#options.settings(), name)
   }
 
   /** Returns why a local client's request is declined, or undefined if it may be served. */

@@ -1,4 +1,5 @@
 import { describeError } from '../../../base/core/errors.ts'
+import { TimeoutError, within } from '../../../base/system/within.ts'
 
 export interface BundleFile {
   readonly name: string
@@ -33,21 +34,16 @@ export async function collectParts(parts: readonly BundlePart[], timeoutMs: numb
   const collected = await Promise.all(
     parts.map(async ({ name, read }): Promise<CollectedPart> => {
       const ending = new AbortController()
-      const timer = setTimeout(() => ending.abort(), timeoutMs)
-      const tooLong = new Promise<never>((_, reject) => {
-        ending.signal.addEventListener('abort', () => {
-          late = true
-          reject(new Error(`timed out after ${timeoutMs / 1000} s`))
-        })
-      })
       try {
-        const found = await Promise.race([read(ending.signal), tooLong])
+        const found = await within(timeoutMs, read(ending.signal))
         const files = typeof found === 'string' ? [{ name, text: found }] : found
         return { name, files, problem: files.length === 0 ? 'no files found' : undefined }
       } catch (error) {
-        return { name, files: [], problem: describeError(error).split('\n').join('; ') }
-      } finally {
-        clearTimeout(timer)
+        if (!(error instanceof TimeoutError))
+          return { name, files: [], problem: describeError(error).split('\n').join('; ') }
+        late = true
+        ending.abort()
+        return { name, files: [], problem: `timed out after ${timeoutMs / 1000} s` }
       }
     }),
   )
