@@ -3,8 +3,8 @@
 import { lstat, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { NodeConfig } from '../base/core/config.ts'
-import { systemErrorCode } from '../base/core/errors.ts'
 import { deploymentKind } from '../base/system/deployment-kind.ts'
+import { isMissing } from '../base/system/is-missing.ts'
 import { shareReads } from '../base/system/shared-reads.ts'
 import { upTo } from '../base/system/within.ts'
 
@@ -50,7 +50,7 @@ export class StandaloneHost {
 
   async #hasNoKubelet(): Promise<boolean> {
     const { store, root = '/' } = this.#options
-    const absent = await Promise.all(kubeletPaths.map((path) => isAbsent(join(root, path))))
+    const absent = await Promise.all(kubeletPaths.map((path) => isMissing(join(root, path), lstat)))
     if (store.type !== 'containerd' || absent.includes(false)) return false
     const { readPodFacts } = await import('../adapters/stores/containerd/cri-pods.ts')
     const { hasSandboxes, pidns } = await readPodFacts(store.socket)
@@ -60,9 +60,3 @@ export class StandaloneHost {
     return !pidns || pidns === (await stat('/proc/self/ns/pid')).ino
   }
 }
-
-const isAbsent = (path: string) =>
-  lstat(path).then(
-    () => false,
-    (error: unknown) => systemErrorCode(error) === 'ENOENT',
-  )

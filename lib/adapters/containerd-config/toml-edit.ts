@@ -1,6 +1,6 @@
-import { ignoreErrors } from '../../base/core/errors.ts'
 import { isDeepStrictEqual } from 'node:util'
 import { parse, stringify } from 'smol-toml'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { type Table, table } from './cri-settings.ts'
 
 /** Parses a table header such as `[plugins."a.b".registry]` into its keys. Undefined for other lines. */
@@ -84,12 +84,10 @@ function checked(
   keys: readonly string[],
   value: TomlValue | undefined,
 ): string | undefined {
-  try {
+  return ignoreErrors(() => {
     const wanted = changed(parse(before) as Table, keys, value)
     return isDeepStrictEqual(plain(parse(after)), plain(wanted)) ? after : undefined
-  } catch {
-    return undefined
-  }
+  })
 }
 
 /** Normalizes the prototypes of parsed tables for deep comparison. */

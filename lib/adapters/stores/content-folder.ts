@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path'
 import { type Digest, digestHex, isDigest } from '../../base/core/digest.ts'
 import { ignoreMissing, systemErrorCode } from '../../base/core/errors.ts'
 import { maxManifestSizeBytes } from '../../base/core/media-types.ts'
+import { isMissing } from '../../base/system/is-missing.ts'
 
 export const defaultContentPath = '/var/lib/containerd/io.containerd.content.v1.content'
 
@@ -45,12 +46,7 @@ export async function folderProblem(contentPath: string): Promise<string | undef
  * blob.
  */
 export async function isNotCreatedYet(contentPath: string): Promise<boolean> {
-  const isPresent = (path: string) =>
-    access(path).then(
-      () => true,
-      (error: unknown) => systemErrorCode(error) !== 'ENOENT',
-    )
-  return !(await isPresent(contentPath)) && (await isPresent(dirname(contentPath)))
+  return (await isMissing(contentPath)) && !(await isMissing(dirname(contentPath)))
 }
 
 /**

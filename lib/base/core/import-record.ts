@@ -1,4 +1,5 @@
 import { advice } from './advice.ts'
+import { ignoreErrors } from './errors.ts'
 
 /**
  * The pin of a copy that `kubectl starling import` created. It is an image of its own, named `repository:tag@digest`, because
@@ -29,14 +30,12 @@ export const stagedTagPrefix = 'starling-staged-'
 /** Returns undefined if the label is absent or malformed. */
 export function parseImportRecord(label: string | undefined): ImportRecord | undefined {
   if (label === undefined) return undefined
-  try {
+  return ignoreErrors(() => {
     const record = JSON.parse(label) as ImportRecord
     const lists = [[record.name, record.copies], record.platforms]
     const hasTexts = lists.every((items) => items.every((item) => typeof item === 'string'))
     return hasTexts && Number.isSafeInteger(record.importedMs) ? record : undefined
-  } catch {
-    return undefined
-  }
+  })
 }
 
 /** The command that applies a node's import to the cluster again. */

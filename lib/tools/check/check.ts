@@ -27,6 +27,7 @@ import { secondEntryHeader } from '../../base/core/mirror-header.ts'
 import type { StatusView } from '../../base/core/ops-view.ts'
 import type { CodeOf } from '../../base/core/problems.ts'
 import { canonicalRegistry } from '../../base/core/reference.ts'
+import { isMissing } from '../../base/system/is-missing.ts'
 import { ownEndpoints } from '../../cluster/network/addresses.ts'
 import { machineAddresses } from '../../cluster/network/machine-addresses.ts'
 import { isJoinedConfig, readSharedRegistries } from '../../cluster/supervisor/shared-registries.ts'
@@ -62,7 +63,7 @@ import {
 } from './node-facts.ts'
 import { privateLines } from './private-check.ts'
 import { openRegistryClient } from './registry-client.ts'
-import { isAbsent, serverFacts, serverPortFacts } from './server-facts.ts'
+import { serverFacts, serverPortFacts } from './server-facts.ts'
 import { tagLines } from './tags-check.ts'
 
 export interface CheckOptions {
@@ -96,7 +97,7 @@ export async function checkNode(config: NodeConfig, options: CheckOptions): Prom
   }
   let credentials: CredentialSet | undefined
   await look('certificates', async () => {
-    if (isJoinedConfig(config) && (await isAbsent(config.trust.psk)))
+    if (isJoinedConfig(config) && (await isMissing(config.trust.psk)))
       return warning(
         'CERTIFICATE_MISSING',
         'no certificates yet: the node generates them or gets them from a server when it starts',

@@ -1,11 +1,9 @@
 import { existsSync } from 'node:fs'
-import { access } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { LoadedConfig } from '../../base/config/config-file.ts'
 import { readConfigFile } from '../../base/config/config-files.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
-import { systemErrorCode } from '../../base/core/errors.ts'
 import { serverFolder } from '../../cluster/supervisor/cluster-store.ts'
 import type { PortFacts, ReachFacts } from './check-results.ts'
 import type { NodeAnswers } from './node-facts.ts'
@@ -56,12 +54,4 @@ export async function serverFacts(config: NodeConfig): Promise<ReachFacts[] | un
     facts.push({ address, problem: await connectProblem(host, Number(port === '' ? 443 : port)) })
   })
   return facts.sort((a, b) => (a.address < b.address ? -1 : 1))
-}
-
-/** Whether a file is missing. A permission error counts as present. */
-export async function isAbsent(path: string): Promise<boolean> {
-  return access(path).then(
-    () => false,
-    (error: unknown) => systemErrorCode(error) === 'ENOENT',
-  )
 }

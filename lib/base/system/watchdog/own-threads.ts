@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import { ignoreErrors } from '../../core/errors.ts'
 import { threadCpuTimes } from '../cpu-wait.ts'
 import type { ThreadTimes } from './silence.ts'
 
@@ -18,11 +19,7 @@ export function ownThreadId(): number {
 
 /** Returns a thread's start time, which detects reused IDs, or undefined if the thread has exited. */
 export function threadStartTicks(id: number): number | undefined {
-  try {
-    return Number(statOf(id)[19])
-  } catch {
-    return undefined
-  }
+  return ignoreErrors(() => Number(statOf(id)[19]))
 }
 
 export function threadName(id: number): string {
