@@ -38,9 +38,3 @@ export function bindSocket(endpoint: Endpoint): Promise<BoundSocket> {
     })
   })
 }
-
-export function closeSocket({ socket }: BoundSocket): Promise<void> {
-  return new Promise((resolve) => {
-    socket.close(() => resolve())
-  })
-}

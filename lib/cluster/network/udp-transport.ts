@@ -15,7 +15,7 @@ import type { ConnectionFailures } from './connection-failures.ts'
 import { bindAll } from './listeners.ts'
 import { defaultReceiveGate, ReceiveGate, type ReceiveGateOptions } from './receive-gate.ts'
 import { chooseSocket } from './socket-choice.ts'
-import { type BoundSocket, bindSocket, closeSocket } from './udp-socket.ts'
+import { type BoundSocket, bindSocket } from './udp-socket.ts'
 
 /** Maximum datagrams queued per socket while the kernel's send buffer is full. */
 const maxQueuedSends = 1_024
@@ -120,7 +120,7 @@ class EncryptedUdpTransport implements UdpTransport {
     const sockets = this.#sockets
     this.#sockets = []
     this.#routes.clear()
-    await Promise.all(sockets.map(closeSocket))
+    await Promise.all(sockets.map(({ socket }) => socket[Symbol.asyncDispose]()))
   }
 
   listening(): readonly Endpoint[] {

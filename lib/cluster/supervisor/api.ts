@@ -105,7 +105,6 @@ export interface SupervisorApi {
   caBundle(): string
   /** Revoked nodes by PeerId. */
   revocations(): Readonly<Record<string, Revocation>>
-  ready(): { readonly ready: boolean; readonly reasons: readonly string[] }
   join(request: JoinRequest, address: string): Promise<JoinAnswer>
   renew(request: RenewRequest, caller: SupervisorCaller): Promise<JoinAnswer>
   /** Long-polls for a change for up to 25 seconds. Returns immediately when `signal` aborts. */

@@ -153,7 +153,6 @@ export function createSupervisorService(options: SupervisorServiceOptions): Supe
 
   return {
     caBundle: () => tokenBundle(store.current().authority),
-    ready: () => ({ ready: true, reasons: [] }),
     join: async (request, address) => answer(request.name, await enrollment.join(request, address)),
     renew: async (request, caller) => answer(caller.name, await enrollment.renew(request, caller)),
     watch,
