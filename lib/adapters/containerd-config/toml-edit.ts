@@ -1,21 +1,8 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parse, stringify } from 'smol-toml'
 import { ignoreErrors } from '../../base/core/errors.ts'
+import { headerPath } from '../hosts-toml/toml-overlay.ts'
 import { type Table, table } from './cri-settings.ts'
-
-/** Parses a table header such as `[plugins."a.b".registry]` into its keys. Undefined for other lines. */
-function headerOf(line: string): readonly string[] | undefined {
-  if (!/^\s*\[[^[]/.test(line)) return undefined
-  const keys: string[] = []
-  let here = ignoreErrors(() => parse(line) as Table)
-  if (here === undefined) return undefined
-  while (Object.keys(here).length > 0) {
-    const [key = ''] = Object.keys(here)
-    keys.push(key)
-    here = table(here[key])
-  }
-  return keys
-}
 
 /** A section's first line: `[plugins."io.containerd.grpc.v1.cri".registry]`. */
 export const sectionHeader = (keys: readonly string[]): string =>
@@ -61,7 +48,7 @@ export function editToml(
   const end = text.includes('\r\n') ? '\r\n' : '\n'
   const lines = text.split(end)
   const section = keys.slice(0, -1)
-  const start = lines.findIndex((line) => isDeepStrictEqual(headerOf(line), section))
+  const start = lines.findIndex((line) => isDeepStrictEqual(headerPath(line), section))
   if (start === -1) {
     if (value === undefined) return undefined
     const before = text === '' || text.endsWith(end) ? text : `${text}${end}`

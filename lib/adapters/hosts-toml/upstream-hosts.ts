@@ -7,7 +7,7 @@ import { resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
-import { isObject } from '../../base/core/is-object.ts'
+import { fieldsOf } from '../../base/core/is-object.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { UpstreamHost } from '../../base/core/upstream-host.ts'
 import { findHostsToml, registryUrl, upstreamEntries } from './configured-hosts.ts'
@@ -98,12 +98,11 @@ async function hostsWithCriCredentials(certsDir: string): Promise<string[]> {
 }
 
 async function hostsWithCredentialsIn(file: string): Promise<string[]> {
-  const tableOf = (value: unknown) => (isObject(value) ? value : {})
   try {
     const { plugins } = parse(await readFile(file, 'utf8'))
-    return Object.values(tableOf(plugins))
-      .flatMap((plugin) => Object.entries(tableOf(tableOf(tableOf(plugin).registry).configs)))
-      .flatMap(([host, settings]) => (tableOf(settings).auth === undefined ? [] : [host]))
+    return Object.values(fieldsOf(plugins))
+      .flatMap((plugin) => Object.entries(fieldsOf(fieldsOf(fieldsOf(plugin).registry).configs)))
+      .flatMap(([host, settings]) => (fieldsOf(settings).auth === undefined ? [] : [host]))
   } catch {
     return []
   }

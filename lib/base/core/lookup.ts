@@ -284,6 +284,9 @@ export interface BlobName {
   readonly digest: Digest
 }
 
+export const isSameBlob = (a: BlobName, b: BlobName): boolean =>
+  a.digest === b.digest && a.repository === b.repository && a.registry === b.registry
+
 /** A request of containerd that has no response yet. `isResume`: an earlier response broke off after some data. */
 export type WaitingRequest = Omit<BlobName, 'repository'> & { readonly isResume: boolean }
 

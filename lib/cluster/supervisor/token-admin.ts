@@ -1,4 +1,5 @@
 import { StarlingError } from '../../base/core/errors.ts'
+import { fieldsOf } from '../../base/core/is-object.ts'
 import type { AdminActions } from '../../base/core/ops-view.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
 import { joinedNameOf, maxTokens, withoutToken, withToken } from '../trust/cluster-changes.ts'
@@ -43,7 +44,7 @@ export function createTokenAdmin(options: {
 
   return {
     'token-create': async (body) => {
-      const { usage = 'node', description = '', ttlMs = null } = fields(body)
+      const { usage = 'node', description = '', ttlMs = null } = fieldsOf(body)
       if (usage !== 'node' && usage !== 'server') throw usageError('the token usage must be node or server')
       if (typeof description !== 'string' || description.length > maxDescriptionLength) {
         throw usageError(`the description must be at most ${maxDescriptionLength} characters long`)
@@ -79,7 +80,7 @@ export function createTokenAdmin(options: {
         })
         .sort((a, b) => (a.createdAt < b.createdAt ? -1 : 1)),
     'token-delete': async (body) => {
-      const { id } = fields(body)
+      const { id } = fieldsOf(body)
       await store.update((state) => {
         const next = withoutToken(state, String(id))
         if (next === undefined) throw notFound(`there is no token ${shown(id)}`)
@@ -99,7 +100,7 @@ export function createTokenAdmin(options: {
         })
         .sort((a, b) => (a.name < b.name ? -1 : 1)),
     'node-forget': async (body) => {
-      const name = joinedNameOf(store.current(), String(fields(body).name))
+      const name = joinedNameOf(store.current(), String(fieldsOf(body).name))
       await store.update((state) => {
         const next = withReleasedName(state, name, { nowMs: clock.wallMs(), by: store.name })
         if (next === undefined) throw notFound(`no node named ${shown(name)} has joined`)
@@ -109,10 +110,6 @@ export function createTokenAdmin(options: {
       return { name }
     },
   }
-}
-
-function fields(body: unknown): Record<string, unknown> {
-  return typeof body === 'object' && body !== null ? { ...body } : {}
 }
 
 function shown(value: unknown): string {

@@ -1,7 +1,7 @@
 // The JSON messages of `rpcProtocols.keep`. A reader skips unknown fields.
 
 import type { KeepConfig } from '../../base/core/config.ts'
-import { isObject } from '../../base/core/is-object.ts'
+import { fieldsOf, isObject } from '../../base/core/is-object.ts'
 import { type KeptImage, parseKeptImage } from '../../base/core/kept-image.ts'
 import { type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { type KeepResponse, keepResponses } from './plan/placement.ts'
@@ -31,7 +31,7 @@ export const rulesRequest = { type: 'rules' } as const
 
 /** The operator has removed an image that had lost its last copy. */
 export function parseForget(value: unknown): Reference | undefined {
-  const { type, name } = isObject(value) ? value : {}
+  const { type, name } = fieldsOf(value)
   return type === 'forget' && typeof name === 'string' ? tryParseReference(name) : undefined
 }
 

@@ -1,7 +1,7 @@
 import { affects, type Changed } from '../../base/core/changes.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { type KeptImage, keptName, mergeKept } from '../../base/core/kept-image.ts'
-import type { BlobName } from '../../base/core/lookup.ts'
+import { type BlobName, isSameBlob } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 import type { KeepFacts } from './plan/image-plan.ts'
@@ -39,8 +39,7 @@ export class WantedImages {
   /** A user's last use of a build on this node. A pod that merely names a repository has not used its build. */
   lastUseMs(build: BlobName, userId: string): number | undefined {
     const user = this.#options.local.usersOf(build).find(({ id }) => id === userId)
-    const isBuild = ({ registry, repository, digest }: KeptImage) =>
-      digest === build.digest && repository === build.repository && registry === build.registry
+    const isBuild = (image: KeptImage) => isSameBlob(image, build)
     return user && this.#images.values().some(isBuild) ? user.lastUsedMs : undefined
   }
 

@@ -1,4 +1,5 @@
 import { affects, type Changed } from '../../base/core/changes.ts'
+import { isSameBlob } from '../../base/core/lookup.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { LostBuild } from '../copies/lost-images.ts'
 import { marksRepository } from './plan/cluster.ts'
@@ -19,13 +20,9 @@ export class WatchedBuilds {
   /** Returns undefined if the build is watched already. */
   add({ registry, repository, tag, digest }: LostBuild): Watched | undefined {
     const others = this.#builds.get(marksRepository(digest)) ?? []
-    if (
-      others.some(
-        (one) => one.digest === digest && one.repository === repository && one.registry === registry,
-      )
-    )
-      return undefined
     const build = { registry, repository, tag, digest, nodes: [], wasUnkept: false }
+    if (others.some((one) => isSameBlob(one, build))) return undefined
+
     this.#builds.set(marksRepository(digest), others.concat(build))
     return build
   }

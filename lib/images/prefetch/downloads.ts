@@ -11,7 +11,7 @@ import type { CatalogMark } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { sourceLabel } from '../../base/core/image-labels.ts'
 import type { StoredBlob } from '../../base/core/image-writer.ts'
-import type { BlobName } from '../../base/core/lookup.ts'
+import { type BlobName, isSameBlob } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock } from '../../base/core/ports.ts'
@@ -231,9 +231,7 @@ export class LayerDownloads implements UnfinishedLayers {
   }
 
   /** A peer has authorized the data only for the repository of the prefetch. */
-  #named({ registry, repository, digest }: BlobName): BegunLayer | undefined {
-    return this.#begun.find(
-      (one) => one.digest === digest && one.registry === registry && one.repository === repository,
-    )
+  #named(blob: BlobName): BegunLayer | undefined {
+    return this.#begun.find((one) => isSameBlob(one, blob))
   }
 }

@@ -7,7 +7,7 @@ import type { CatalogMark } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
-import { isObject } from '../../base/core/is-object.ts'
+import { fieldsOf, isObject } from '../../base/core/is-object.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import {
   type LayerSurvey,
@@ -65,7 +65,7 @@ interface Running {
 const invalid = (field: string) => new StarlingError('USAGE', `the repair request has no valid ${field}`)
 
 function parseTarget(value: unknown): RepairTarget {
-  const { name, digest } = isObject(value) ? value : {}
+  const { name, digest } = fieldsOf(value)
   if (typeof name !== 'string' || (digest !== undefined && !isDigest(digest))) throw invalid('image')
   return { name, digest }
 }

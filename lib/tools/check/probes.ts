@@ -7,8 +7,11 @@ import { httpRequest } from '../../base/system/http-request.ts'
 
 const timeoutMs = 3000
 
-/** Binds and releases a port. Returns the system error code, or undefined on success. */
-export function bindError({ host, port }: Endpoint, transport: 'TCP' | 'UDP'): Promise<string | undefined> {
+/** Binds and releases a port, by default on all addresses. Returns the system error code, or undefined on success. */
+export function bindError(
+  { host, port }: Partial<Endpoint>,
+  transport: 'TCP' | 'UDP',
+): Promise<string | undefined> {
   return new Promise((resolve) => {
     const fail = (error: unknown) => resolve(systemErrorCode(error) ?? describeError(error))
     if (transport === 'TCP') {
@@ -16,7 +19,7 @@ export function bindError({ host, port }: Endpoint, transport: 'TCP' | 'UDP'): P
       server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(undefined)))
       return
     }
-    const socket = createSocket(host.includes(':') ? 'udp6' : 'udp4').once('error', (error) => {
+    const socket = createSocket(host?.includes(':') ? 'udp6' : 'udp4').once('error', (error) => {
       socket.close()
       fail(error)
     })

@@ -2,26 +2,18 @@ import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { lstat, mkdir, readFile, realpath } from 'node:fs/promises'
-import { createServer } from 'node:net'
 import { dirname } from 'node:path'
 import { promisify } from 'node:util'
 import { ignoreErrors, StarlingError, succeeds, systemErrorCode } from '../../base/core/errors.ts'
 import { packageFileUrl } from '../../base/system/program-files.ts'
 import { replaceFile } from '../../base/system/replace-file.ts'
+import { bindError } from '../check/probes.ts'
 import { type Distribution, type MachineFacts, type PlannedFile, type Program, ports } from './plan.ts'
 
 const rancher = [
   ['k3s', '/var/lib/rancher/k3s/agent', '/etc/rancher/k3s/registries.yaml'],
   ['rke2', '/var/lib/rancher/rke2/agent', '/etc/rancher/rke2/registries.yaml'],
 ] as const
-
-function isTaken(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer()
-    server.once('error', (error) => resolve(systemErrorCode(error) === 'EADDRINUSE'))
-    server.listen({ port, exclusive: true }, () => server.close(() => resolve(false)))
-  })
-}
 
 /** @throws StarlingError USAGE */
 export function mustBeRoot(): void {
@@ -41,8 +33,9 @@ export function mustBeRoot(): void {
  */
 export async function readMachine(ownPorts: ReadonlySet<number>): Promise<MachineFacts> {
   const all = Object.values(ports).flat()
-  const taken = await Promise.all(all.map(async (port) => !ownPorts.has(port) && (await isTaken(port))))
-  return { ...(await readDistribution()), takenPorts: new Set(all.filter((_, index) => taken[index])) }
+  const errors = await Promise.all(all.map((port) => !ownPorts.has(port) && bindError({ port }, 'TCP')))
+  const takenPorts = new Set(all.filter((_, index) => errors[index] === 'EADDRINUSE'))
+  return { ...(await readDistribution()), takenPorts }
 }
 
 async function readDistribution(): Promise<Omit<MachineFacts, 'takenPorts'>> {

@@ -1,5 +1,6 @@
 /** Decides on which nodes the pre-pull pods of a workload run. */
-import { containersOf, type Fields, fieldsOf, itemsOf } from './workloads.ts'
+import { fieldsOf } from '../../../base/core/is-object.ts'
+import { containersOf, type Fields, itemsOf } from './workloads.ts'
 
 const osLabel = 'kubernetes.io/os'
 const zoneLabel = 'topology.kubernetes.io/zone'

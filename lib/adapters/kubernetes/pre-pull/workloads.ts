@@ -1,4 +1,4 @@
-import { isObject } from '../../../base/core/is-object.ts'
+import { fieldsOf, isObject } from '../../../base/core/is-object.ts'
 
 /** Finds the pod specifications in parsed Kubernetes objects. The objects come from users and have not been validated. */
 
@@ -17,9 +17,6 @@ export interface WorkloadImage {
   /** An image volume may be an artifact that cannot run as a container. */
   readonly isVolume: boolean
 }
-
-/** Returns the value if it is a mapping, and an empty mapping otherwise. */
-export const fieldsOf = (value: unknown): Fields => (isObject(value) ? value : {})
 
 /** Returns the mappings in a list, and an empty list for any other value. */
 export const itemsOf = (value: unknown): Fields[] => (Array.isArray(value) ? value.filter(isObject) : [])
