@@ -19,6 +19,6 @@ export function fakeMirror(t: TestContext, image: TestImage | undefined): readon
     const headers = { 'docker-content-digest': digest, 'content-length': String(size) }
     return { ok: true, headers, body: Readable.from(blob.bytes()) }
   }
-  t.mock.method(MirrorClient, 'open', async () => ({ ask, close() {} }))
+  t.mock.method(MirrorClient, 'open', async () => ({ ask, [Symbol.dispose]() {} }))
   return downloaded
 }

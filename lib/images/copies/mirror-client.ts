@@ -85,7 +85,7 @@ export class MirrorClient {
     return { ok: false, status, reason: await reasonOf(message) }
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     this.#agent.destroy()
   }
 }
@@ -93,7 +93,7 @@ export class MirrorClient {
 /** Opens a client with the first request, and closes it on disposal or with `signal`. */
 export function localMirror(address: () => MirrorAccess, signal?: AbortSignal) {
   let client: Promise<MirrorClient> | undefined
-  const close = () => void client?.then((opened) => opened.close()).catch(() => {})
+  const close = () => void client?.then((opened) => opened[Symbol.dispose]()).catch(() => {})
   const listener = signal && addAbortListener(signal, close)
   return {
     async ask(request: MirrorRequest): Promise<MirrorAnswer> {

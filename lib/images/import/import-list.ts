@@ -44,7 +44,7 @@ export async function importList(
   const images: NamedDigest[] = []
   const waiting: { name: string; reason: string }[] = []
   const writer = await openWriter(job.store)
-  const mirror = job.mirror === undefined ? undefined : await MirrorClient.open(job.mirror)
+  using mirror = job.mirror === undefined ? undefined : await MirrorClient.open(job.mirror)
   const progress = { readBytes: 0, totalBytes: 0 }
   const reportProgress = () => onProgress({ ...progress, images: names.length })
   const timer = setInterval(reportProgress, 500)
@@ -75,7 +75,6 @@ export async function importList(
     return { images, waiting }
   } finally {
     clearInterval(timer)
-    mirror?.close()
     await writer.close()
   }
 }

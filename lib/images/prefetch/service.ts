@@ -70,13 +70,12 @@ export class PrefetchService {
 
   async #containersListed({ current, isPartial }: UseReport): Promise<boolean> {
     if (isPartial) return false
-    const client = new ContainerdClient(this.#options.socket)
+    using client = new ContainerdClient(this.#options.socket)
     const workloads = [...this.#wanted, ...this.prefetcher.views()].map(({ workload }) => workload)
     const problem = await this.#pods
       .update(current, client)
       .then(() => this.#pods.follow(workloads))
       .then(() => undefined, describeError)
-    client.close()
     this.#failures = problem === undefined ? 0 : this.#failures + 1
     if (this.#failures === 2 && !this.#isStopped)
       this.#options.log.warn({ error: problem }, "cannot read the workloads of this node's pods")

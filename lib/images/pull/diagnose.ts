@@ -57,7 +57,7 @@ const viewGapMs = 50
 export async function diagnosePull(options: DiagnoseOptions): Promise<PullReport> {
   const { reference, platform, certsDir } = options
   const order = await hostsOrder(certsDir, reference.registry, options.mirror.url)
-  const mirror = await MirrorClient.open(options.mirror)
+  using mirror = await MirrorClient.open(options.mirror)
   const name = `pull-${randomBytes(9).toString('hex')}`
   const pieces: PulledPiece[] = []
   const startedMs = performance.now()
@@ -96,8 +96,6 @@ export async function diagnosePull(options: DiagnoseOptions): Promise<PullReport
   } catch (error) {
     if (!(error instanceof StarlingError) || error.code !== 'NOT_FOUND') throw error
     failure = `${error.message}; ${fallbackText(order.next)}`
-  } finally {
-    mirror.close()
   }
   return {
     reference: formatReference(reference),

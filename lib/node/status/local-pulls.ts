@@ -19,8 +19,7 @@ export async function localPulls(
   nowMs: number,
   waiting: readonly WaitingPull[],
 ): Promise<ImagePull[]> {
-  const reader = readers.get(store) ?? store.reader()
-  readers.set(store, reader)
+  const reader = readers.getOrInsertComputed(store, () => store.reader())
   try {
     const downloads = (await reader.listGrowing?.()) ?? []
     const view: PullStore = {

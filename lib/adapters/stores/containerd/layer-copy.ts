@@ -5,7 +5,7 @@ import type { Labels } from '../../../base/core/image-writer.ts'
 import { writeBlob } from './blob-write.ts'
 import { ContainerdClient } from './client.ts'
 import { labelBlob } from './image-writer.ts'
-import { createLease, deleteLease } from './records.ts'
+import { holdLease } from './records.ts'
 
 export interface LayerCopy {
   readonly digest: Digest
@@ -29,15 +29,11 @@ export async function storeLayer(
   const namespace = namespaces.find((_, index) => infos[index] !== undefined)
   if (namespace === undefined) throw new StarlingError('NOT_FOUND', `the manifest ${manifest} was removed`)
   const lease = `starling-lazy-${digestHex(digest).slice(0, 16)}`
-  await createLease(client, namespace, lease, expiring(Date.now()))
-  try {
-    // Containerd omits its own reference if it discards unpacked layers.
-    const reference = { [`containerd.io/gc.ref.content.lazy.${digestHex(digest)}`]: digest }
-    await labelBlob(client, namespace, manifest, reference)
-    // Peers can follow a download whose ref ends with its digest.
-    await writeBlob(client, { namespace, lease, ref: `starling-lazy-${digest}` }, bytes)
-    await labelBlob(client, namespace, digest, labels)
-  } finally {
-    await deleteLease(client, namespace, lease)
-  }
+  await using _ = await holdLease(client, namespace, lease, expiring(Date.now()))
+  // Containerd omits its own reference if it discards unpacked layers.
+  const reference = { [`containerd.io/gc.ref.content.lazy.${digestHex(digest)}`]: digest }
+  await labelBlob(client, namespace, manifest, reference)
+  // Peers can follow a download whose ref ends with its digest.
+  await writeBlob(client, { namespace, lease, ref: `starling-lazy-${digest}` }, bytes)
+  await labelBlob(client, namespace, digest, labels)
 }

@@ -10,7 +10,7 @@ import { shareBlob } from './blob-write.ts'
 import { ContainerdClient, type ContentInfo, ignoring, isNotFound } from './client.ts'
 import { collectGarbage } from './image-writer.ts'
 import { readSmallBlob } from './manifests.ts'
-import { createLease, deleteLease, maskOf } from './records.ts'
+import { holdLease, maskOf } from './records.ts'
 import { criNamespace } from './timed-pins.ts'
 
 const configLabel = 'containerd.io/gc.ref.content.config'
@@ -86,15 +86,11 @@ export class LayerReferences {
   /** A pull reuses a kept copy's blobs without any request, so containerd may have dropped their records. This copies no data. */
   async #restoreFromCopy(manifest: Digest, layers: readonly Digest[]): Promise<void> {
     const lease = `starling-retain-${digestHex(manifest).slice(0, 16)}`
-    await createLease(this.#client, criNamespace, lease, expiring(Date.now(), 600_000))
-    try {
-      for (const layer of layers) {
-        const kept = await this.#client.contentInfo(keptNamespace, layer)
-        if (kept)
-          await shareBlob(this.#client, { namespace: criNamespace, lease, ref: `${lease}-${layer}` }, kept)
-      }
-    } finally {
-      await deleteLease(this.#client, criNamespace, lease)
+    await using _ = await holdLease(this.#client, criNamespace, lease, expiring(Date.now(), 600_000))
+    for (const layer of layers) {
+      const kept = await this.#client.contentInfo(keptNamespace, layer)
+      if (kept)
+        await shareBlob(this.#client, { namespace: criNamespace, lease, ref: `${lease}-${layer}` }, kept)
     }
   }
 

@@ -9,7 +9,7 @@ import { ContainerdClient } from './client.ts'
 import { collectGarbage } from './image-writer.ts'
 import { lacksReferences } from './layer-references.ts'
 import { readSmallBlob } from './manifests.ts'
-import { createLease, deleteLease, deleteName } from './records.ts'
+import { deleteName, holdLease } from './records.ts'
 import { criNamespace } from './timed-pins.ts'
 
 /** Each method throws StarlingError STORE_UNAVAILABLE. */
@@ -47,14 +47,10 @@ export class RepairStore {
   /** Stores a layer to which a manifest already refers. Also throws DISK_FULL, or any error from `source`. */
   async write(digest: Digest, source: AsyncIterable<Uint8Array>, labels: Labels): Promise<void> {
     const lease = `starling-repair-${randomBytes(8).toString('hex')}`
-    await createLease(this.#client, criNamespace, lease, expiring(Date.now()))
-    try {
-      await writeBlob(this.#client, { namespace: criNamespace, lease, ref: lease }, source, labels, {
-        digest,
-      })
-    } finally {
-      await deleteLease(this.#client, criNamespace, lease)
-    }
+    await using _ = await holdLease(this.#client, criNamespace, lease, expiring(Date.now()))
+    await writeBlob(this.#client, { namespace: criNamespace, lease, ref: lease }, source, labels, {
+      digest,
+    })
   }
 
   /** Also frees the remains of a failed pull. */

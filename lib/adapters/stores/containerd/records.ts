@@ -12,6 +12,12 @@ export async function deleteLease(client: ContainerdClient, namespace: string, i
   await client.change('leaseDelete', { id, sync: false }, namespace).catch(ignoring(isNotFound))
 }
 
+/** Creates a lease, and deletes it on disposal. */
+export async function holdLease(client: ContainerdClient, namespace: string, id: string, labels: Labels) {
+  await createLease(client, namespace, id, labels)
+  return { [Symbol.asyncDispose]: () => deleteLease(client, namespace, id) }
+}
+
 /** Returns false if the name exists. */
 export function createName(client: ContainerdClient, namespace: string, image: ImageMessage, lease?: string) {
   return client
