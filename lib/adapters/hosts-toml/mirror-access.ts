@@ -1,12 +1,13 @@
 import { access, constants } from 'node:fs/promises'
 import { join } from 'node:path'
 import { mirrorUrl } from '../../base/config/mirror-url.ts'
+import { readClientTls } from '../../base/config/pem-files.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { readHosts } from './hosts-folder.ts'
 import { effectiveHosts } from './hosts-lookup.ts'
 import { earlierKeyFiles } from './migration.ts'
-import { type MirrorFiles, mirrorFilesProblem } from './mirror-files.ts'
+import type { MirrorFiles } from './mirror-files.ts'
 import type { MirrorAccess } from './registry-hosts.ts'
 
 /**
@@ -32,8 +33,8 @@ export async function hasBrokenMirrorEntry({ certsDir, trust }: NodeConfig): Pro
     for (const { ca: [ca = ''] = [], client: [[cert = '', key = cert] = []] = [] } of [...hosts, server]) {
       if (!state.isReplaced || !ownKeys.includes(key)) continue
       const full = (path: string) => (path.startsWith('/') ? path : join(certsDir, state.folder, path))
-      if (await mirrorFilesProblem({ serverCa: full(ca), clientCert: full(cert), clientKey: full(key) }))
-        return true
+      const read = await readClientTls({ serverCa: full(ca), clientCert: full(cert), clientKey: full(key) })
+      if ('problem' in read) return true
     }
   }
   return false

@@ -1,7 +1,6 @@
 // Containerd fails every pull from a registry whose hosts.toml names an unusable TLS file. A file that a node maintains is therefore its
 // own TLS file. Without `manageHosts`, nothing would renew that material, so the file names the trust files instead.
 
-import { readClientTls } from '../../base/config/pem-files.ts'
 import type { TrustFiles } from '../../base/core/config.ts'
 import { mapPaths, type RegistryHosts } from './host-entry.ts'
 
@@ -19,10 +18,4 @@ export function withOwnFile(file: RegistryHosts, name: string | undefined): Regi
     return name === undefined ? { ...host, ca: undefined, client: undefined } : mapPaths(host, () => name)
   }
   return { ...file, hosts: file.hosts.map(change), server: file.server && change(file.server) }
-}
-
-/** Returns why containerd could not load the files, or undefined if it can. */
-export async function mirrorFilesProblem(files: MirrorFiles): Promise<string | undefined> {
-  const read = await readClientTls(files)
-  return 'problem' in read ? read.problem : undefined
 }

@@ -1,8 +1,8 @@
 // Recovers the operator's text from a generated hosts.toml, with every edit made since. It reverses `renderContent`.
 
-import { ignoreErrors } from '../../base/core/errors.ts'
 import { isDeepStrictEqual } from 'node:util'
-import { isObject } from '../../base/core/is-object.ts'
+import { ignoreErrors } from '../../base/core/errors.ts'
+import { fieldsOf, isObject } from '../../base/core/is-object.ts'
 import { addressOf } from './host-entry.ts'
 import { isTlsStart, withoutPem } from './hosts-pem.ts'
 import { endTable, tlsKey } from './hosts-read.ts'
@@ -110,8 +110,7 @@ export const namesItself = (entry: TomlTable) => filesOf(entry).includes(fileNam
 export const namesOwnFile = (entry: TomlTable) =>
   namesItself(entry) || filesOf(entry).some((path) => /\.starling[.-](?:ca|client)\.pem$/.test(path))
 
-export const hostsOf = (content: TomlTable) =>
-  (isObject(content.host) ? content.host : {}) as Record<string, HostFields>
+export const hostsOf = (content: TomlTable) => fieldsOf(content.host) as Record<string, HostFields>
 
 export const entriesOf = (content: TomlTable): TomlTable[] =>
   [content, ...Object.values(hostsOf(content))].filter(isObject)

@@ -1,6 +1,5 @@
 import { readdir, readFile } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { parse } from 'smol-toml'
 import type { RegistriesPlan } from '../../base/config/registries-file.ts'
 import { rewriterOf } from '../../base/config/rewritten-names.ts'
 import { resolveTagsOf } from '../../base/config/tag-policy.ts'
@@ -14,6 +13,7 @@ import { findHostsToml, registryUrl, upstreamEntries } from './configured-hosts.
 import { addressOf, type HostEntry, hasCredentials } from './host-entry.ts'
 import { mirrorAccess } from './mirror-access.ts'
 import { blockSettingsOf, desiredHosts, settingsOf } from './registry-hosts.ts'
+import { parseToml } from './toml-overlay.ts'
 
 const maxConfigFiles = 64
 
@@ -98,12 +98,8 @@ async function hostsWithCriCredentials(certsDir: string): Promise<string[]> {
 }
 
 async function hostsWithCredentialsIn(file: string): Promise<string[]> {
-  try {
-    const { plugins } = parse(await readFile(file, 'utf8'))
-    return Object.values(fieldsOf(plugins))
-      .flatMap((plugin) => Object.entries(fieldsOf(fieldsOf(fieldsOf(plugin).registry).configs)))
-      .flatMap(([host, settings]) => (fieldsOf(settings).auth === undefined ? [] : [host]))
-  } catch {
-    return []
-  }
+  const { plugins } = parseToml(await readFile(file, 'utf8').catch(() => '')) ?? {}
+  return Object.values(fieldsOf(plugins))
+    .flatMap((plugin) => Object.entries(fieldsOf(fieldsOf(fieldsOf(plugin).registry).configs)))
+    .flatMap(([host, settings]) => (fieldsOf(settings).auth === undefined ? [] : [host]))
 }

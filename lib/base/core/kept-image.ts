@@ -5,6 +5,7 @@ import { type Digest, isDigest } from './digest.ts'
 import { StarlingError } from './errors.ts'
 import type { ImageTarget, Labels, StoredBlob } from './image-writer.ts'
 import { isObject } from './is-object.ts'
+import type { BlobName } from './lookup.ts'
 import { isUserId } from './pods.ts'
 import { isRegistryHost, isRepository, isTag } from './reference.ts'
 
@@ -35,10 +36,7 @@ export interface KeptUser {
 }
 
 /** One platform of one build in one repository. All times are in Unix milliseconds. */
-export interface KeptImage {
-  readonly registry: string
-  readonly repository: string
-  readonly digest: Digest
+export interface KeptImage extends BlobName {
   /** The manifests below an index, ending with that of the platform. */
   readonly path: readonly Digest[]
   readonly tags: readonly KeptTag[]

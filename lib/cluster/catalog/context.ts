@@ -158,11 +158,8 @@ export class CatalogContext {
   }
 
   keyOf(peerId: PeerId): KeyObject {
-    let key = this.#keys.get(peerId)
-    if (key === undefined) {
-      key = publicKeyObject(publicKeyFromPeerId(peerId))
-      this.#keys.set(peerId, key)
-    }
+    const key = this.#keys.get(peerId) ?? publicKeyObject(publicKeyFromPeerId(peerId))
+    this.#keys.set(peerId, key)
     return key
   }
 

@@ -4,7 +4,7 @@ import { rightsOf } from '../../base/core/client.ts'
 import type { CatalogService, TagName } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
-import { isMiss, type RequestReport } from '../../base/core/lookup.ts'
+import { type BlobName, isMiss, type RequestReport } from '../../base/core/lookup.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Platform } from '../../base/core/platform.ts'
 import type { Clock } from '../../base/core/ports.ts'
@@ -35,10 +35,7 @@ export interface KnownTag extends TagName {
 }
 
 /** The recent pulls of one tag on this node. */
-interface DelegatedPull {
-  readonly registry: string
-  readonly repository: string
-  readonly digest: Digest
+interface DelegatedPull extends BlobName {
   parts: ReadonlySet<Digest>
   /** The parts that the mirror did not serve, and that have not reached the store since. */
   readonly unserved: Set<Digest>
