@@ -160,6 +160,14 @@ describe('where Starling may list pods', () => {
       assert.doesNotMatch(`${found?.cause} ${found?.fix}`, /secret|deleted/i)
     })
 
+  for (const status of ['429 Too Many Requests', '509 Bandwidth Limit Exceeded'])
+    it(`${status} for the pod counts as a rate limit on its secret`, async () => {
+      pods = [podOf('shop', { pullErrors: [`HEAD request to https://r.test/v2/app/manifests/1: ${status}`] })]
+      const [found] = (await fail(refused, true)).problems()
+      assert.match(found?.cause ?? '', /rate limit/)
+      assert.deepEqual(found?.subjects, ['secret shop/pull'])
+    })
+
   it("each pod's advice begins with the likeliest cause, and quotes nothing of its error", async () => {
     const refusal = 'HEAD request to https://r.test/v2/app/manifests/1: 401 Unauthorized <b>'
     pods = [

@@ -5,7 +5,7 @@ import { isSameName, mentions, type PulledName } from './pulling-pods.ts'
 
 const maxMessageLength = 4_096
 /** Any 5xx except 509, a rate limit that a pod's author could exhaust on purpose. */
-const serverErrors = /^(?!509)5\d\d$/
+export const serverErrors = '(?!509)5\\d\\d'
 
 const backOff = '(?:Back-off pulling image "[^"\\s]+": ErrImagePull: )?'
 const rpcError = '(?:rpc error: code = \\w+ desc = )?'
@@ -21,14 +21,14 @@ const failedResolution = new RegExp(
     `^${backOff}${failedPull}`,
     'failed to resolve (?:image|reference "[^"\\s]+"): ',
     '(?:unexpected status from HEAD request to (?<url>\\S+)|pulling from host (?<host>\\S+) failed with status code \\[manifests \\S+\\])',
-    ': (?<status>\\d{3})(?: [^\\n]*)?$',
+    `: ${serverErrors}(?: [^\\n]*)?$`,
   ].join(''),
 )
 
 /** @param manifestUrl the image's manifest at a host whose error shows an outage. See `decidingUrls`. */
 export function isServerError(message: string, name: PulledName, manifestUrl: URL): boolean {
   const parts = message.length > maxMessageLength ? undefined : failedResolution.exec(message)?.groups
-  if (parts === undefined || !serverErrors.test(parts.status ?? '')) return false
+  if (parts === undefined) return false
   const url = URL.parse(parts.url ?? `${manifestUrl.protocol}//${parts.host}${manifestUrl.pathname}`)
   const isRegistry = url?.host === manifestUrl.host && url.pathname === manifestUrl.pathname
   return isRegistry && isSameName(parts.image ?? '', name) === true

@@ -11,6 +11,7 @@ import {
   withSubjects,
 } from '../../../base/core/problems.ts'
 import type { RateLimit } from '../../../base/core/rate-limit.ts'
+import { serverErrors } from '../../access/rules/pull-errors.ts'
 import { mentions, type PulledName } from '../../access/rules/pulling-pods.ts'
 import { diagnose, type FailureFacts, type Puller, type RepositoryFacts } from './pull-failure.ts'
 
@@ -32,8 +33,8 @@ export const namesOf = (failures: readonly Pick<ReportedFailure, 'shown'>[]): st
 
 /** The kubelet lists an error for each secret, and a valid one may only have met a limit or a server error. So those come first. */
 const responses = [
-  ['limited', /: 429\b/],
-  ['failed', /: 5\d\d /],
+  ['limited', /: (?:429|509)\b/],
+  ['failed', new RegExp(`: ${serverErrors} `)],
   ['refused', /: 40[13] |: pull access denied/],
   ['missing', /: not found$/],
 ] as const
