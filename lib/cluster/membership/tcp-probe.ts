@@ -3,7 +3,7 @@ import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { Endpoint } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { connectError } from '../../base/system/connect-error.ts'
+import { connectError } from '../../base/system/socket-probes.ts'
 import type { TcpProbeResult } from './machine/events.ts'
 
 /**

@@ -4,7 +4,7 @@ import type { Server } from 'node:net'
 import { dirname } from 'node:path'
 import { advice } from '../../base/core/advice.ts'
 import { ignoreMissing, StarlingError, systemErrorCode } from '../../base/core/errors.ts'
-import { connectError } from '../../base/system/connect-error.ts'
+import { connectError } from '../../base/system/socket-probes.ts'
 
 const probeTimeoutMs = 1000
 

@@ -6,14 +6,9 @@ import type { CredentialSet } from '../../base/core/credentials.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { PeerView, StatusView } from '../../base/core/ops-view.ts'
 import { type Endpoint, formatEndpoint, parseHostPort } from '../../base/core/peer.ts'
+import { bindError } from '../../base/system/socket-probes.ts'
 import type { PeerFacts, PortFacts, UdpFacts } from './check-results.ts'
-import {
-  bindError,
-  connectProblem,
-  probeRegistry,
-  type RegistryProbeResult,
-  type RegistryTarget,
-} from './probes.ts'
+import { connectProblem, probeRegistry, type RegistryProbeResult, type RegistryTarget } from './probes.ts'
 
 /** The ops API calls that the check uses. */
 export type NodeQuestions = Pick<OpsClient, 'status' | 'listPeers' | 'listImages' | 'metrics'>

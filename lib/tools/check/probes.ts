@@ -1,31 +1,9 @@
-import { createSocket } from 'node:dgram'
-import { createServer } from 'node:net'
-import { connectionProblem, describeError, systemErrorCode } from '../../base/core/errors.ts'
+import { connectionProblem } from '../../base/core/errors.ts'
 import { type Endpoint, formatEndpoint } from '../../base/core/peer.ts'
-import { connectError } from '../../base/system/connect-error.ts'
 import { httpRequest } from '../../base/system/http-request.ts'
+import { connectError } from '../../base/system/socket-probes.ts'
 
 const timeoutMs = 3000
-
-/** Binds and releases a port, by default on all addresses. Returns the system error code, or undefined on success. */
-export function bindError(
-  { host, port }: Partial<Endpoint>,
-  transport: 'TCP' | 'UDP',
-): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const fail = (error: unknown) => resolve(systemErrorCode(error) ?? describeError(error))
-    if (transport === 'TCP') {
-      const server = createServer().once('error', fail)
-      server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(undefined)))
-      return
-    }
-    const socket = createSocket(host?.includes(':') ? 'udp6' : 'udp4').once('error', (error) => {
-      socket.close()
-      fail(error)
-    })
-    socket.bind({ address: host, port, exclusive: true }, () => socket.close(() => resolve(undefined)))
-  })
-}
 
 /** Returns why a TCP port is unreachable, or undefined if it accepts a connection. */
 export async function connectProblem(host: string, port: number): Promise<string | undefined> {

@@ -4,10 +4,11 @@ import type { LoadedConfig } from '../../base/config/config-file.ts'
 import { readConfigFile } from '../../base/config/config-files.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
+import { bindError } from '../../base/system/socket-probes.ts'
 import { serverFolder } from '../../cluster/supervisor/cluster-store.ts'
 import type { PortFacts, ReachFacts } from './check-results.ts'
 import type { NodeAnswers } from './node-facts.ts'
-import { bindError, connectProblem } from './probes.ts'
+import { connectProblem } from './probes.ts'
 
 const maxServers = 16
 const concurrency = 8

@@ -7,7 +7,7 @@ import { promisify } from 'node:util'
 import { ignoreErrors, StarlingError, succeeds, systemErrorCode } from '../../base/core/errors.ts'
 import { packageFileUrl } from '../../base/system/program-files.ts'
 import { replaceFile } from '../../base/system/replace-file.ts'
-import { bindError } from '../check/probes.ts'
+import { bindError } from '../../base/system/socket-probes.ts'
 import { type Distribution, type MachineFacts, type PlannedFile, type Program, ports } from './plan.ts'
 
 const rancher = [

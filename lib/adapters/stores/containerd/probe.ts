@@ -1,7 +1,7 @@
 import { lstat, readFile } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
-import { connectError } from '../../../base/system/connect-error.ts'
+import { connectError } from '../../../base/system/socket-probes.ts'
 import type { ContainerdClient } from './client.ts'
 
 /**
