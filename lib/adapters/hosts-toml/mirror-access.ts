@@ -12,7 +12,8 @@ import type { MirrorAccess } from './registry-hosts.ts'
 
 /**
  * How a client on this node reaches its mirror.
- * @param files default: the node's trust files. Containerd's material appears only with hosts.toml, which is later than a peer's first request.
+ * @param files default: the node's trust files. Containerd's material appears only with hosts.toml, which is later than a peer's
+ * first request.
  * @throws StarlingError CONFIG_INVALID
  */
 export function mirrorAccess(config: NodeConfig, files: MirrorFiles = config.trust): MirrorAccess {

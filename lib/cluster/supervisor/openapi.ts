@@ -82,7 +82,7 @@ export const supervisorRoutes = {
     method: 'GET',
     path: '/readyz',
     access: 'members',
-    summary: 'Readiness check; returns 503 if the server is not ready',
+    summary: 'Readiness check; a server that responds is ready',
     answer: 'Ready',
   },
   openapi: {
