@@ -113,8 +113,9 @@ describe('nodes with the containerd settings of a platform', {
     for (const name of ['node', 'npm'])
       await writeFile(join(missing, name), '#!/bin/sh\nexit 127\n', { mode: 0o755 })
     const [commands = ''] = codeBlocks('docs/install/helm.md', 'sh', 'With Helm alone')
+    // The shell keeps its variables, and `repair` does need Node.js.
     const output = await shell(
-      `PATH=${missing}:$PATH\n${commands.replace('registry.example.com', registryName)}`,
+      `(PATH=${missing}:$PATH\n${commands.replace('registry.example.com', registryName)}\n)`,
     )
     test.diagnostic(output)
     assert.doesNotMatch(output, /WARNING/)
