@@ -32,3 +32,9 @@ export function readBuildsArgument(text: string): { image: string; isRepository:
     })
   return { image: readImageName(text), isRepository: namesRepository(text) }
 }
+
+/** The name under which `--all-builds` has searched for `image`: its repository if that was the argument. */
+export function searchedName(image: string, args: readonly string[]): string {
+  const isRepository = args.some((text) => namesRepository(text) && readImageName(text) === image)
+  return isRepository ? image.replace(/:latest$/, '') : image
+}

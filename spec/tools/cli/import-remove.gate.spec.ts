@@ -80,7 +80,8 @@ describe('on a standalone host', () => {
     await withWriter(host.store, (writer) => writer.removeImages(names))
     await lock.release()
     assert.deepEqual([(await closed)[0], await host.pins()], [0, {}])
-    assert.equal((await host.remove('--all-builds', 'app')).code, 1)
+    const { code, stderr } = await host.remove('--all-builds', 'app')
+    assert.deepEqual([code, /does not hold (\S+);/.exec(stderr)?.[1]], [1, repository])
   })
 
   it('a bad stream stores nothing, even if it ends between two entries', async (test) => {

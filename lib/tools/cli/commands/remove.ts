@@ -25,7 +25,7 @@ export function addRemoveCommand(program: Command, context: CliContext): void {
 }
 
 async function removeImages(given: readonly string[], options: Options, context: CliContext): Promise<void> {
-  const { readBuildsArgument, readImageName } = await import('../image-arguments.ts')
+  const { readBuildsArgument, readImageName, searchedName } = await import('../image-arguments.ts')
   const { readConfig } = await import('../../../base/config/config-files.ts')
   const { withImportLock } = await import('../../../images/copies/lock.ts')
   const { planRemoval } = await import('../../../images/import/name-plan.ts')
@@ -44,7 +44,7 @@ async function removeImages(given: readonly string[], options: Options, context:
   for (const image of named.union(listed)) {
     const holdings = await findHoldings(config, image)
     const names = options.dryRun
-      ? holdings.flatMap(({ stored }) => planRemoval(image, stored).remove)
+      ? [...new Set(holdings.flatMap(({ stored }) => planRemoval(image, stored).remove))]
       : await withImportLock(config.dataDir, { onWait }, () => removeImage(config, image))
     if (!options.dryRun) await forgetLost(config, image)
     if (names.length === 0 && holdings.some(({ isLost }) => isLost)) names.push(image)
@@ -56,13 +56,14 @@ async function removeImages(given: readonly string[], options: Options, context:
     if (isPinned) context.note(`warning: ${image} stays, because another tool has pinned it`)
     // The node, or a peer's removal, may delete a listed build before its turn.
     if (names.length > 0 || (listed.has(image) && !isPinned)) continue
+    const searched = options.allBuilds ? searchedName(image, given) : image
     if (!isPinned)
       context.note(
-        `starling: this node does not hold ${image}; list the holders with ${advice.command('images')}`,
+        `starling: this node does not hold ${searched}; list the holders with ${advice.command('images')}`,
       )
     context.setExitCode(exitCodes.failed)
   }
-  const rows = results.flatMap(({ names }) => names.map((name) => [name]))
+  const rows = [...new Set(results.flatMap(({ names }) => names))].map((name) => [name])
   print(context, options.output, results, () =>
     rows.length === 0 ? '' : formatTable([options.dryRun ? 'would remove' : 'removed'], rows),
   )

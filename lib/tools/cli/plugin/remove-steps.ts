@@ -14,7 +14,7 @@ import { digestsOf, planRemoval, selectedBy } from '../../../images/import/name-
 import { findBuilds, findHoldings, removeImage } from '../../../images/import/remove.ts'
 import { forgetLost } from '../../../images/import/remove-kept.ts'
 import { exitCodes } from '../context.ts'
-import { namesRepository, readBuildsArgument, readImageName } from '../image-arguments.ts'
+import { namesRepository, readBuildsArgument, readImageName, searchedName } from '../image-arguments.ts'
 import { formatTable, listSome, print, printable } from '../output.ts'
 import { entriesIn, patchMessages } from './config-map.ts'
 import type { StepCall } from './step.ts'
@@ -220,7 +220,7 @@ async function report(call: StepCall): Promise<void> {
     if (kept.length > 0) context.setExitCode(exitCodes.failed)
     else
       fail(
-        `${image} is not on ${options.node ?? 'any reachable node'}; list the holders with ${advice.plugin('images')}`,
+        `${options.allBuilds ? searchedName(image, call.args) : image} is not on ${options.node ?? 'any reachable node'}; list the holders with ${advice.plugin('images')}`,
       )
   }
   if (missed.length === 0) return
