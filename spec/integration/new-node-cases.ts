@@ -1,4 +1,3 @@
-// Runs alone: a serving node that is short of CPU sends the new node to the registry.
 // The outcomes and the bytes of `npm run bench -- new-nodes`, with smaller images.
 
 import assert from 'node:assert/strict'
@@ -32,7 +31,8 @@ const affinity = {
   },
 }
 
-for (const layout of ['eks', 'k3s'] as const)
+/** Each layout needs a cluster of its own, and so has its own spec file. */
+export function describeNewNodes(layout: 'eks' | 'k3s'): void {
   describe(`new nodes with the layout of ${layout}`, {
     skip: 'missing' in programs && programs.missing,
   }, () => {
@@ -164,3 +164,4 @@ for (const layout of ['eks', 'k3s'] as const)
         await assertFallback()
       })
   })
+}
