@@ -103,6 +103,6 @@ it("delays a pod's next secret only briefly at a slow registry, and queries no p
 
 it("leaves its checks to the attempt with a pod's last secret", async () => {
   const { state, find, isDown } = setUp()
-  const change = { hasJustRefused: true, hasLaterSecret: true, check: never, fails: never }
+  const change = { hasJustRefused: true, hasLaterSecret: true }
   assert.deepEqual([await find(change), await isDown(change), state.queries], [undefined, false, 0])
 })
