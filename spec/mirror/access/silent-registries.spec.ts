@@ -37,7 +37,8 @@ function setUp() {
   })
   return {
     state,
-    isDown: (change: Partial<typeof state>) => Object.assign(state, change) && silence.isDown(image, true),
+    isDown: (change: Partial<typeof state>, isPull = true) =>
+      Object.assign(state, change) && silence.isDown(image, isPull),
     find: (change: Partial<typeof state> = {}) => Object.assign(state, change) && silence.find(image),
   }
 }
@@ -94,6 +95,7 @@ it('finds an outage that begins just after a refusal', async () => {
   const { find, isDown } = setUp()
   assert.equal(await find({ hasJustRefused: true }), 'silent')
   assert.equal(await isDown({}), true)
+  assert.equal(await isDown({ peers: false }), false)
 })
 
 it("delays a pod's next secret only briefly at a slow registry, and queries no peer", async () => {
@@ -105,4 +107,10 @@ it("leaves its checks to the attempt with a pod's last secret", async () => {
   const { state, find, isDown } = setUp()
   const change = { hasJustRefused: true, hasLaterSecret: true }
   assert.deepEqual([await find(change), await isDown(change), state.queries], [undefined, false, 0])
+})
+
+it('waits for a slow failure unless the registry has just refused the same pull', async () => {
+  const fails = elapse(1_100, "the registry's latency").then(() => true)
+  const prediction = setUp().isDown({ fails, hasJustRefused: true, hasLaterSecret: true }, false)
+  assert.deepEqual(await Promise.all([setUp().isDown({ fails }), prediction]), [true, true])
 })

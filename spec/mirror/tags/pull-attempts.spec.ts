@@ -149,6 +149,8 @@ describe('the check of the registry', () => {
     assert.deepEqual(await round(4, refused), [true, true, true, false])
     assert.deepEqual(await round(1, refused), [false])
     assert.deepEqual(await round(2, { state: 'down', problem: '' }), [false, false])
+    state.others = []
+    assert.equal(await attempt(refused), false)
   })
 
   it('is repeated immediately after the cluster has served a pull, because no further secret follows', async () => {
