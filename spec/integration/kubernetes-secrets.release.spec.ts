@@ -189,15 +189,17 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
         const repository = `team/secrets-${names.length}`
         const build = await hasRun(repository, ...names)
         front.rules.set(repository, { ...bearer, admits: 'valid', latencyMs: 300 })
-        front.ownRequests.clear()
+        front.ownSources.length = 0
         assert.deepEqual(await run(0, repository, ...names), { build, backOffs: 0 })
         await elapse(3000, "the end of Starling's checks")
-        return front.ownRequests.get(repository) ?? 0
+        // The other node requests the image for its kept copy at any time. It is a witness only after a request of the pulling node.
+        return front.ownSources.filter((one) => one === `${cluster.machines[0]?.address} ${repository}`)
+          .length
       }
       const two = await requestsFor('expired', 'valid')
       const five = await requestsFor('expired', 'foreign', 'expired-2', 'foreign-2', 'valid')
       test.diagnostic(`${two} requests with two secrets, and ${five} with five`)
-      assert.ok(five <= two, `${five} > ${two}`)
+      assert.ok(five > 0 && five <= two, `${five} with five secrets, and ${two} with two`)
     })
 
     it('a private image starts if its registry responds 503 and a web site follows it, but not after a refusal', async () => {

@@ -78,6 +78,8 @@ export async function startLoginRegistry(
   const content = new Map<string, TestBlob>()
   /** The requests of Starling itself, for each repository. */
   const ownRequests = new Map<string, number>()
+  /** The same requests, each as `ADDRESS REPOSITORY`. */
+  const ownSources: string[] = []
   /** The repository of each request of another client. */
   const requests: string[] = []
   /** The repository of each manifest that a client has downloaded. Like Harbor, it ignores HEAD. */
@@ -113,6 +115,7 @@ export async function startLoginRegistry(
     const user = await loginOf(request)
     const isStarling = headers['user-agent']?.startsWith('starling')
     if (isStarling) ownRequests.set(repository, (ownRequests.get(repository) ?? 0) + 1)
+    if (isStarling) ownSources.push(`${request.socket.remoteAddress} ${repository}`)
     else requests.push(repository)
     await elapse(latencyMs + (user === 'expired' ? wrongPasswordMs : 0), "the registry's latency")
     response.setHeader('docker-distribution-api-version', 'registry/2.0')
@@ -158,6 +161,7 @@ export async function startLoginRegistry(
     host: `${address}:${(server.address() as AddressInfo).port}`,
     rules,
     ownRequests,
+    ownSources,
     requests,
     downloads,
     sent,
