@@ -327,7 +327,7 @@ describe('the rules of admission beside a containerd without Starling', { skip: 
 
     it('a public image is checked once a day after the clocks were briefly 30 days ahead', async () => {
       const { repository, name, config } = await world.holdPublic('clock/web')
-      const requests = () => world.upstream.ownRequests.get(repository) ?? 0
+      const requests = () => world.upstream.countOwnRequests(repository)
       const pass = (...jump: Parameters<AdmissionLab['jump']>) =>
         world.jump(...jump).then(() => elapse(12_000, 'the real part of that time, in which a node works'))
       async function isCheckedAfter(...jump: Parameters<AdmissionLab['jump']>): Promise<void> {

@@ -189,12 +189,12 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
         const repository = `team/secrets-${names.length}`
         const build = await hasRun(repository, ...names)
         front.rules.set(repository, { ...bearer, admits: 'valid', latencyMs: 300 })
-        front.ownSources.length = 0
+        // The other node requests the image for its kept copy at any time. It is a witness only after a request of the pulling node.
+        const requests = () => front.countOwnRequests(repository, cluster.machines[0]?.address)
+        const known = requests()
         assert.deepEqual(await run(0, repository, ...names), { build, backOffs: 0 })
         await elapse(3000, "the end of Starling's checks")
-        // The other node requests the image for its kept copy at any time. It is a witness only after a request of the pulling node.
-        return front.ownSources.filter((one) => one === `${cluster.machines[0]?.address} ${repository}`)
-          .length
+        return requests() - known
       }
       const two = await requestsFor('expired', 'valid')
       const five = await requestsFor('expired', 'foreign', 'expired-2', 'foreign-2', 'valid')

@@ -76,10 +76,8 @@ export async function startLoginRegistry(
   const rules = new Map<string, RepositoryRules>()
   /** By `repository reference`. */
   const content = new Map<string, TestBlob>()
-  /** The requests of Starling itself, for each repository. */
-  const ownRequests = new Map<string, number>()
-  /** The same requests, each as `ADDRESS REPOSITORY`. */
-  const ownSources: string[] = []
+  /** The requests of Starling itself. */
+  const ownRequests: { repository: string; address: string | undefined }[] = []
   /** The repository of each request of another client. */
   const requests: string[] = []
   /** The repository of each manifest that a client has downloaded. Like Harbor, it ignores HEAD. */
@@ -114,8 +112,7 @@ export async function startLoginRegistry(
     } = own
     const user = await loginOf(request)
     const isStarling = headers['user-agent']?.startsWith('starling')
-    if (isStarling) ownRequests.set(repository, (ownRequests.get(repository) ?? 0) + 1)
-    if (isStarling) ownSources.push(`${request.socket.remoteAddress} ${repository}`)
+    if (isStarling) ownRequests.push({ repository, address: request.socket.remoteAddress })
     else requests.push(repository)
     await elapse(latencyMs + (user === 'expired' ? wrongPasswordMs : 0), "the registry's latency")
     response.setHeader('docker-distribution-api-version', 'registry/2.0')
@@ -160,8 +157,10 @@ export async function startLoginRegistry(
   return {
     host: `${address}:${(server.address() as AddressInfo).port}`,
     rules,
-    ownRequests,
-    ownSources,
+    /** Counts Starling's requests for a repository, from one address or from all. */
+    countOwnRequests: (repository: string, from?: string) =>
+      ownRequests.filter((one) => one.repository === repository && (from ?? one.address) === one.address)
+        .length,
     requests,
     downloads,
     sent,

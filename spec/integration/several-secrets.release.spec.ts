@@ -153,9 +153,9 @@ describe('pods with several secrets, on containerd 1.7 and the newest version', 
             kind === 'listed' ? await moved(kind, rules) : { repository: `team/${count++}` }
           front.rules.set(repository, rules)
           const current = await push(repository, 'new')
-          const [known, startedMs] = [front.ownRequests.get(repository) ?? 0, performance.now()]
+          const [known, startedMs] = [front.countOwnRequests(repository), performance.now()]
           assert.equal(await pull(node, repository, ...Array(refusedCount).fill(expired)), undefined)
-          costs.push((front.ownRequests.get(repository) ?? 0) - known)
+          costs.push(front.countOwnRequests(repository) - known)
           assert.equal(await pull(node, repository, valid), current)
           test.diagnostic(`${kind}, ${refusedCount} refused: ${Math.round(performance.now() - startedMs)} ms`)
         }
