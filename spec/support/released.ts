@@ -11,8 +11,8 @@ import type { TempFolder } from './temp-folder.ts'
 import { mayFetch, testCache } from './test-cache.ts'
 
 /** The only release that must share a cluster with this version, and the target of a rollback. */
-const lastRelease = 'd15b2222'
-export const lastVersion = '0.15.0'
+const lastRelease = 'e725cd0a'
+export const lastVersion = '0.16.0'
 
 /** The build is cached, because it is slow and a commit never changes. */
 const builtDir = join(projectDir, 'node_modules', '.cache', `starling-${lastRelease}`)
