@@ -82,7 +82,8 @@ export function isInUse(catalog: Pick<CatalogService, 'markValues'>, build: Blob
 }
 
 /**
- * Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use.
+ * Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use. The function
+ * ignores a record whose last use is before its parameter `sinceMs`.
  * @param lastUseHereMs covers this node's users, for which the copies may have no capacity
  */
 export function userRecords(
@@ -91,13 +92,13 @@ export function userRecords(
   clock: Clock,
   lastUseHereMs?: LastUse,
 ) {
-  return (build: BlobName, userId?: string): boolean => {
+  return (build: BlobName, userId?: string, sinceMs = 0): boolean => {
     const { keepUsed, outageAudience } = settings()
     if (keepUsed === undefined || outageAudience !== 'namespaces') return false
     const { registry, repository, text } = userMark(build, userId)
     const records = catalog.markValues(registry, repository)(text)
     const isValid = (usedMs: number | undefined) =>
-      usedMs !== undefined && clock.wallMs() < expiryOf(keepUsed, usedMs)
+      usedMs !== undefined && usedMs >= sinceMs && clock.wallMs() < expiryOf(keepUsed, usedMs)
     if (records.some(({ value }) => isValid(value))) return true
     return userId !== undefined && isValid(lastUseHereMs?.(build, userId))
   }

@@ -74,6 +74,14 @@ describe('the record that a namespace has run a build', () => {
     assert.deepEqual(validAt(44 * hourMs), [false, false, false])
   })
 
+  it('is void if its last use is before a given time', () => {
+    const since = (sinceMs: number) =>
+      ['early', 'recent'].map((id) => recordsAt(11 * hourMs)(app, id, sinceMs))
+    assert.deepEqual(since(hourMs), [true, true])
+    assert.deepEqual(since(hourMs + 1), [false, true])
+    assert.deepEqual(since(10 * hourMs + 1), [false, false])
+  })
+
   it('applies to no other namespace, registry, repository or build', () => {
     const hasRun = recordsAt(hourMs)
     const digest = app.digest.replace(/:.{8}/, ':00000000') as Digest
