@@ -74,8 +74,6 @@ describe('servers of the released version', { skip: skipWithoutReleased() }, () 
     await assertShare(first, second)
     await changeTo(current, second)
     await changeTo(current, first)
-    // The default of `private` differs between the versions, which the servers would report.
-    for (const agent of agents.slice(2)) await changeTo(current, agent)
     await assertShare(first, second)
     await waitAllAlive([first, second], waits.timeoutMs)
     for (const server of [first, second]) {

@@ -6,8 +6,6 @@ import { holdsReleased, withFile } from '../../support/released-fixtures.ts'
 
 holdsReleased('access', {
   query: { read: decodeQuery, write: encodeQuery },
-  // The value is the first query. The release repeats any further one that gets no response.
-  batch: { read: decodeQuery },
   report: { read: decodeReport },
   registryResponses: {
     read: (bytes) =>

@@ -49,13 +49,6 @@ interface RecordedConfig {
   readonly shown: Readonly<Record<string, object>>
 }
 
-/** Omits the changed default that the changelog names. */
-function withoutAnnouncedChanges({ file, shown }: RecordedConfig): object {
-  if (Object(Object(file).public).duringOutage !== undefined) return shown
-  const { duringOutage: _, ...others } = Object(shown.public)
-  return { ...shown, public: others }
-}
-
 for (const release of releasesWith('commands')) {
   describe(`compatibility with ${release}`, () => {
     const program = createProgram({ write: () => {}, note: () => {}, setExitCode: () => {} })
@@ -93,7 +86,7 @@ for (const release of releasesWith('commands')) {
           hostname: 'worker-0',
           folder: '/etc/starling',
         })
-        assert.partialDeepStrictEqual(shownDocument(document), withoutAnnouncedChanges({ file, shown }))
+        assert.partialDeepStrictEqual(shownDocument(document), shown)
       }
     })
   })
