@@ -14,12 +14,11 @@ import { releaseTimedPins } from '../adapters/stores/containerd/timed-pins.ts'
  */
 export async function releaseImages(socket: string): Promise<void> {
   using client = new ContainerdClient(resolve(socket))
+  await releasePodPins(client)
   await releaseTimedPins(client)
   await releasePrefetches(client)
   await deleteAllCopies(client)
   await releaseLayers(socket)
-  // These pins identify the installation, which a repeated attempt needs.
-  await releasePodPins(client)
 }
 
 /** Removes the labels of `retainLayers`. @throws StarlingError STORE_UNAVAILABLE */

@@ -28,10 +28,8 @@ const readingCommands = [
     'trust rotation',
   ],
 ].map((name) => `starling ${name}`)
-/** These steps of the installer read the host or the cluster. `copy-cas` writes only to its pod. */
-const readingSteps = words('inspect copy-cas probe-boot await-release').map(
-  (name) => `kubectl starling ${name}`,
-)
+/** These steps of the installer read the host. `copy-cas` writes only to its pod. */
+const readingSteps = ['kubectl starling inspect', 'kubectl starling copy-cas', 'kubectl starling probe-boot']
 
 /** The fields of `NodeConfig` that have another name in config.yaml. The others have no key, and tests of their own. */
 const keyOfField: Readonly<Record<string, string | undefined>> = {

@@ -29,11 +29,11 @@ import { projectDir } from '../support/project.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { htpasswd, pullSecret as secret } from '../support/upstream-registry.ts'
 import { helmKeysTests } from './kubernetes/helm-keys.ts'
-import { dataOn, heldOn, helmUninstallTests } from './kubernetes/helm-uninstall.ts'
 import { helmUpgradeTests } from './kubernetes/helm-upgrades.ts'
 import { installerUpgradeTests } from './kubernetes/installer-upgrade.ts'
 import { kubeletModeTests } from './kubernetes/kubelet-mode.ts'
 import { newNodeTests } from './kubernetes/new-node.ts'
+import { dataOn, heldOn } from './kubernetes/node-remains.ts'
 import { prePullTests } from './kubernetes/pre-pull.ts'
 import { seedRiskyImages } from './kubernetes/safe-defaults.ts'
 
@@ -304,17 +304,13 @@ describe('the Helm chart on Kubernetes', { skip: 'missing' in programs && progra
     prePullTests(() => cluster, privatePort)
   })
 
-  helmUninstallTests(() => cluster, registryImage)
-
-  it('cleans up on uninstall, and the manual has a cleanup command for a node that was off', async () => {
+  it('restores hosts.toml on uninstall, and the manual has a cleanup command for a node that was off', async () => {
     for (const node of [first, second])
       await node.type('sh', '-c', 'cd /var/lib/starling; mkdir -p images; touch images/app.tar own.tar')
     await second.halt()
-    const { code, stderr } = await cluster.control.run('helm', ['uninstall', 'starling', ...inStarling])
-    assert.equal(code, 0, stderr)
-    assert.match(stderr, new RegExp(`finished on \\d of \\d nodes. For ${second.name}, see`))
-    assert.equal(await hostsFiles(first), untouched)
-    assert.deepEqual([await keysOn(first), await heldOn(first)], ['identity.key\n', ''])
+    await cluster.control.helm('uninstall', 'starling', ...inStarling, '--wait=false')
+    await eventually(async () => (await hostsFiles(first)) === untouched, { timeoutMs: 60_000 })
+    await eventually(async () => (await keysOn(first)) === 'identity.key\n', { timeoutMs: 60_000 })
     await second.boot()
     await second.pull(registryImage)
     assert.notEqual(await heldOn(second), '')

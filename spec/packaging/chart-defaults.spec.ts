@@ -75,14 +75,15 @@ for (const name of ['helm', 'helm3'] as const) {
     })
 
     it('fail only if carried defaults would keep private images from starting in an outage', async () => {
-      const carried = { private: '', public: { duringOutage: false }, cleanupHook: null }
+      const carried = { private: '', public: { duringOutage: false }, defaultsRevision: null }
       assert.match(
         (await render(carried, '--is-upgrade')).stderr,
         /could no longer start in a registry outage/,
       )
       assert.equal((await render(carried)).code, 0)
       for (const change of [
-        { cleanupHook: {} },
+        { defaultsRevision: 1 },
+        { cleanupHook: { enabled: 'auto', timeoutSeconds: 120 } },
         { private: 'credentials' },
         { config: { private: [] } },
         { public: { duringOutage: 'namespaces' } },
@@ -91,14 +92,13 @@ for (const name of ['helm', 'helm3'] as const) {
         await fileWith('config.yaml', { ...carried, ...change }, '--is-upgrade')
     })
 
-    it('add the hook for an uninstallation to the output of helm template only on request', async () => {
-      const hooksWith = async (...args: readonly string[]) => {
-        const words = [...template.slice(0, 2), '--set=image.repository=starling', ...args]
-        const { stdout } = await runOrFail('path' in program ? program.path : name, words)
-        return new Set(stdout.match(/(?<=helm\.sh\/hook: ).*/g))
-      }
-      assert.deepEqual(await hooksWith(), new Set())
-      assert.deepEqual(await hooksWith('--set=cleanupHook.enabled=true'), new Set(['post-delete']))
+    it('reject only a request for the removed uninstall hook', async () => {
+      assert.match(
+        (await render({ cleanupHook: { enabled: true } })).stderr,
+        /run kubectl starling uninstall/,
+      )
+      for (const enabled of ['auto', false, null])
+        await fileWith('config.yaml', { cleanupHook: { enabled, timeoutSeconds: 120 } }, '--is-upgrade')
     })
 
     it('mirror only the listed registries, or all registries by default', async () => {

@@ -76,15 +76,10 @@ export function podsOf(objects: readonly RenderedObject[]): [name: string, spec:
     uninstall: cleanupDaemonSet(agent),
     purge: ownCleanupDaemonSet(agent, footprintOf(agent) ?? assert.fail(), true),
   }
-  const names: Readonly<Record<string, string>> = {
-    'DaemonSet starling': 'agent',
-    'Job starling-keys': 'keys',
-    'DaemonSet starling-uninstall': 'hook',
-    'Job starling-uninstall': 'wait',
-  }
-  const ofChart = objects.flatMap(({ kind, metadata, spec }): [string, PodSpec][] => {
+  const names: Readonly<Record<string, string>> = { starling: 'agent', 'starling-keys': 'keys' }
+  const ofChart = objects.flatMap(({ metadata, spec }): [string, PodSpec][] => {
     const pod = spec?.template?.spec
-    return pod ? [[names[`${kind} ${pod.serviceAccountName}`] ?? metadata.name, pod]] : []
+    return pod ? [[names[pod.serviceAccountName ?? ''] ?? metadata.name, pod]] : []
   })
   const ofTasks = Object.entries(tasks).flatMap(([name, task]): [string, PodSpec][] =>
     task ? [[name, task.spec.template.spec as unknown as PodSpec]] : [],

@@ -26,8 +26,6 @@ const chart = join(projectDir, 'deploy', 'helm', 'starling')
 const page = 'docs/reference/security-review.md'
 
 const program = `program.digest=${'a'.repeat(64)},program.parts=1,program.version=${readPackageFile().version}`
-/** An installation has it by default. */
-const hook = 'cleanupHook.enabled=true'
 const everyOption = [
   '--set=prefetch.enabled=true,zoneFromNode=true,externalIP=true,startupTaint=true,ports.plain=5004',
   '--set=containerd.dockerCerts=true,trust.certificates=kubelet,retainLayers=true,lazyPulls=true,bootEntry=true',
@@ -36,7 +34,7 @@ const everyOption = [
 const renderings = new Map<string, Promise<RenderedObject[]>>()
 
 function render(args: readonly string[]): Promise<RenderedObject[]> {
-  const words = ['template', 'starling', chart, '--kube-version=1.34.0', `--set=${program},${hook}`, ...args]
+  const words = ['template', 'starling', chart, '--kube-version=1.34.0', `--set=${program}`, ...args]
   const key = words.join(' ')
   const objects =
     renderings.get(key) ??

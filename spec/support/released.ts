@@ -11,7 +11,7 @@ import type { TempFolder } from './temp-folder.ts'
 import { mayFetch, testCache } from './test-cache.ts'
 
 /** The only release that must share a cluster with this version, and the target of a rollback. */
-const lastRelease = 'e725cd0a'
+export const lastRelease = 'e725cd0a'
 export const lastVersion = '0.16.0'
 
 /** The build is cached, because it is slow and a commit never changes. */

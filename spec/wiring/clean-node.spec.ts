@@ -1,10 +1,8 @@
-// The steps that `kubectl starling uninstall` and `helm uninstall` run on each node.
+// The step that `kubectl starling uninstall` runs on each node.
 
 import assert from 'node:assert/strict'
 import { mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { relative } from 'node:path'
-import { ContainerdClient } from '../../lib/adapters/stores/containerd/client.ts'
-import { pinPodImages } from '../../lib/adapters/stores/containerd/pod-pins.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { runInProcess } from '../tools/guards/scene.ts'
 import { createCluster } from './harness/cluster.ts'
@@ -23,32 +21,6 @@ async function cleanNode(node: TestNode, purges: boolean, managesHosts = true) {
   const mounts = { host: node.at(), data: node.at('data'), dataParent: node.at(), report: node.at('report') }
   return runInProcess(main, ['installer', 'clean-node', JSON.stringify(request), JSON.stringify(mounts)])
 }
-
-changes(
-  'kubectl starling release-node',
-  'releases the pins and restores hosts.toml, but only for the release whose pod has run there',
-  async () => {
-    const { main } = await import('../../lib/tools/cli/installer/main.ts')
-    const image = await cluster.registry.push()
-    await a.pull(image)
-    {
-      using pod = a.schedule(image, 'starling').start()
-      using client = new ContainerdClient(a.containerd.socket)
-      await pinPodImages(client, pod)
-    }
-    await a.stop()
-    async function stateAfter(namespace: string, agent: string) {
-      const words = ['installer', 'release-node', namespace, agent, a.containerd.socket, a.at('certs.d')]
-      const { code, output } = await runInProcess(main, words)
-      assert.equal(code, 0, output)
-      return [a.hasPinned(image), await a.usesMirror()]
-    }
-    assert.deepEqual(await stateAfter('other', 'pod'), [true, true])
-    assert.deepEqual(await stateAfter('starling', 'po'), [true, true])
-    assert.deepEqual(await stateAfter('starling', 'pod'), [false, false])
-    await a.start()
-  },
-)
 
 changes(
   'kubectl starling clean-node',

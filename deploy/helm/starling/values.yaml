@@ -19,10 +19,6 @@ imagePullSecrets: []
 # Stop Starling on all nodes, and keep its data. `kubectl starling pause` does the same without this value.
 paused: false
 
-# After `helm uninstall`, a hook deletes the kept copies and restores hosts.toml on each node. With auto, `helm template` and Argo CD
-# omit it. Helm reports an error if the hook takes longer than timeoutSeconds.
-cleanupHook: {enabled: auto, timeoutSeconds: 120}
-
 # The mirrors section of registries.yaml. Only these registries are shared. If empty, all registries are shared.
 # To add settings for one registry and still share the others, also write "*": {}.
 mirrors: {}
@@ -187,3 +183,6 @@ dashboard:
   enabled: false
   labels: {grafana_dashboard: "1"}
   annotations: {}
+
+# Do not set this. Its absence shows the chart that `--reuse-values` has carried over the defaults of an earlier chart.
+defaultsRevision: 1

@@ -13,8 +13,6 @@ export const imageLabels = {
   pinnedUntil: 'starling.io/pinned-until',
   /** Marks the pin of an image that Starling's own pod needs. Its value is `POD/CONTAINER`. */
   podPin: 'starling.io/pod-pin',
-  /** The Kubernetes namespace of that pod. */
-  podPinNamespace: 'starling.io/pod-pin-namespace',
   /** The file that the image was imported from. It outlasts the pin. */
   importedFrom: 'starling.io/imported-from',
   /** An `ImportRecord` as JSON. */

@@ -101,7 +101,7 @@ export async function uninstallFromCluster(
   if (own !== undefined) await own.store()
   else if (ofRelease !== undefined) await startTask(tools, ofRelease, agent)
   if (release !== undefined) {
-    // The stored cleanup replaces the chart's hook, which cannot purge or resume.
+    // A release of 0.16.0 has a hook, which would run beside the stored cleanup.
     if (isHelm) await tools.uninterruptible().helm(['uninstall', release.name, '--no-hooks'])
     else await tools.uninterruptible().delete('daemonset', [release.name])
     session.report(isHelm ? 'Removed the Helm release.' : 'Removed the DaemonSet.')

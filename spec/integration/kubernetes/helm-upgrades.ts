@@ -34,7 +34,7 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         const namespace = `${program}-${name}`
         const release = releaseIn(getCluster(), program, namespace)
         // Its pods would take the host ports during the main release's next rollout.
-        test.after(() => release.helm('uninstall', 'starling', '--no-hooks'))
+        test.after(() => release.helm('uninstall', 'starling'))
         const file = async (key: string) =>
           parse(atob(JSON.parse(await release.kubectl('get', 'secret', 'starling', '-o=json')).data[key]))
         return {

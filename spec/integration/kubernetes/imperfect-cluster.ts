@@ -24,8 +24,7 @@ export function imperfectClusterTests(getCluster: () => KubeCluster): void {
 
   async function installAfresh(program: 'helm' | 'helm3', ...args: readonly string[]): Promise<void> {
     const cluster = getCluster()
-    // The hook's Job does not tolerate these nodes' NoExecute taint.
-    await cluster.control.helm('uninstall', 'starling', ...inStarling, '--no-hooks')
+    await cluster.control.helm('uninstall', 'starling', ...inStarling)
     await kubectl('delete', 'secret', 'starling-authority')
     const values = ['--values', join(chart, 'presets', 'k3s.yaml')]
     const words = ['install', 'starling', chart, ...inStarling, ...values, ...clusterValues(cluster)]

@@ -18,7 +18,6 @@ import type { KubeMachine } from '../../support/kube/machine.ts'
 import type { KubePrograms } from '../../support/kube/programs.ts'
 import { failingOutput, openWorkstation, type Shell } from '../../support/kube/workstation.ts'
 import { lastVersion, releasedBin, skipWithoutReleased } from '../../support/released.ts'
-import { heldOn } from './helm-uninstall.ts'
 import { seedRiskyImages } from './safe-defaults.ts'
 import { unusualNodeTests } from './unusual-nodes.ts'
 
@@ -74,7 +73,6 @@ export function installerUpgradeTests(
 
     it('installs an image from the Dockerfile where /run is no shared mount', async () => {
       await shell('helm uninstall starling -n starling --wait --cascade=foreground')
-      for (const node of getCluster().machines) assert.equal(await heldOn(node), '')
       await getCluster().machines[1]?.type('mount', '--make-private', '/run')
       await shell(`kubectl starling install --image ${starlingReference}`)
       const { program, containerd } = await values()

@@ -92,7 +92,7 @@ export class FakeHelm {
       case 'history':
         return JSON.stringify(history)
       case 'uninstall':
-        if (!args.includes('--no-hooks')) throw new Error("the chart's hook would run beside the cleanup")
+        if (!args.includes('--no-hooks')) throw new Error('the hook of 0.16.0 would run beside the cleanup')
         this.#cluster.objects = this.#cluster.objects.filter(
           ({ metadata }) => !this.#revisions.has(metadata.name),
         )

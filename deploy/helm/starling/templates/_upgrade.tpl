@@ -20,6 +20,11 @@
 {{- end }}
 {{- end }}
 {{- end }}
+{{- /* Only true was a request for the hook. `--reuse-values` carries over the default, auto. */}}
+{{- $hook := .Values.cleanupHook | default dict }}
+{{- if eq (toString $hook.enabled) "true" }}
+{{- $problems = append $problems "the value true of cleanupHook.enabled has been removed, because the kept copies now outlast helm uninstall; to delete them, run kubectl starling uninstall instead. To delete the value from the release, upgrade with --reset-then-reuse-values --set 'cleanupHook.enabled=null'" }}
+{{- end }}
 {{- $mirrors := .Values.mirrors | default dict }}
 {{- if and (kindIs "invalid" (get $mirrors "*")) (gt (len $mirrors) 1) }}
 {{- $problems = append $problems `mirrors has "*" without a value beside other registries; write "*": {} to share every registry, or delete that line to share only the others. If it is in the release, save the output of helm get values --output yaml, edit that file, and upgrade with --reset-values --values FILE` }}
@@ -29,11 +34,12 @@
 {{- $problems = append $problems "--reuse-values has carried over the unsafe defaults of a chart before 0.9.0; use --reset-then-reuse-values instead" }}
 {{- end }}
 {{- /*
-The charts from 0.9.0 to 0.14.0 had no cleanupHook, and the defaults private: "" and duringOutage: false. No image was private then, so all
-could start in an outage. `--reuse-values` carries those defaults through every later upgrade.
+The charts from 0.9.0 to 0.14.0 had the defaults private: "" and duringOutage: false. No image was private then, so all
+could start in an outage. `--reuse-values` carries those defaults through every later upgrade. The defaults of 0.16.0 have cleanupHook, and
+later ones have defaultsRevision.
 */}}
 {{- $isUnchosen := and (include "starling.isUnset" .Values.private) (not (hasKey (.Values.config | default dict) "private")) }}
-{{- $isCarried := and .Release.IsUpgrade (not (.Values.cleanupHook | default dict).timeoutSeconds) }}
+{{- $isCarried := and .Release.IsUpgrade (not (or .Values.defaultsRevision $hook.timeoutSeconds)) }}
 {{- if and $isUnchosen $isCarried (not (include "starling.config" . | fromYaml).public.duringOutage) }}
 {{- $problems = append $problems "--reuse-values has carried over public.duringOutage=false from a chart before 0.15.0, so private images could no longer start in a registry outage; use --reset-then-reuse-values instead. To keep that setting off, also pass --set public.duringOutage=false" }}
 {{- end }}

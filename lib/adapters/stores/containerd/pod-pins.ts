@@ -46,7 +46,6 @@ export async function pinPodImages(client: ContainerdClient, pod: PodName): Prom
       [imageLabels.managed]: 'managed',
       [imageLabels.pinned]: 'pinned',
       [imageLabels.podPin]: owner,
-      [imageLabels.podPinNamespace]: pod.namespace,
     }
     const known = pins.find((pin) => pin.name === name)?.labels
     if (Object.entries(labels).every(([key, value]) => known?.[key] === value)) continue
@@ -88,17 +87,6 @@ export async function restorePodImage(
  */
 export async function releasePodPins(client: ContainerdClient): Promise<void> {
   for (const pin of await listPins(client)) await deleteName(client, criNamespace, pin.name)
-}
-
-/**
- * The pods that hold the pins, which are the last ones that have run Starling here. A pin without a namespace is skipped.
- * @throws StarlingError STORE_UNAVAILABLE
- */
-export async function pinningPods(client: ContainerdClient): Promise<PodName[]> {
-  return (await listPins(client)).flatMap(({ labels }) => {
-    const [namespace, name] = [labels[imageLabels.podPinNamespace], labels[imageLabels.podPin]?.split('/')[0]]
-    return namespace && name ? { namespace, name } : []
-  })
 }
 
 /** Resolves a reference as the kubelet does before it starts a container. */

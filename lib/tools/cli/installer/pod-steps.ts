@@ -12,9 +12,6 @@ const repairTimeoutMs = 150_000
 export function addPodSteps(program: Command, context: CliContext): void {
   const step = (usage: string) => program.command(usage, { hidden: true })
   const transfer = () => import('../../cluster-installer/pod/test-transfer.ts')
-  const hook = () => import('../../cluster-installer/pod/cleanup-hook.ts')
-  const api = async () =>
-    (await import('../../../adapters/kubernetes/node-api.ts')).createPodClient(process.env)
   const config = async () =>
     (await import('../../../base/config/config-files.ts')).readConfig(defaultConfigFile)
 
@@ -36,15 +33,6 @@ export function addPodSteps(program: Command, context: CliContext): void {
     const { cleanNode } = await import('../../cluster-installer/pod/clean-node.ts')
     await cleanNode(JSON.parse(request), JSON.parse(mounts))
   })
-  step('release-node <namespace> <agent> <socket> [certs-dir]').action(
-    async (namespace: string, name: string, socket: string, certsDir: string | undefined) => {
-      const node = { name: process.env.NODE_NAME ?? '', socket, certsDir }
-      context.note(await (await hook()).releaseNode(await api(), { namespace, name }, node))
-    },
-  )
-  step('await-release <namespace> <hook>').action(async (namespace: string, name: string) =>
-    context.note(await (await hook()).awaitRelease(await api(), { namespace, name })),
-  )
   step('add-test-image').action(async () =>
     context.write(await (await transfer()).addTestImage(await config())),
   )

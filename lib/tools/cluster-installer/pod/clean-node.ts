@@ -65,8 +65,7 @@ async function removeData({ dataDir, socket }: NodeCleanup, mounts: CleanupMount
   return remaining.map((path) => join(dataDir, relative(mounts.data, path)))
 }
 
-/** @returns the paths that stay, because they are the operator's */
-export async function restoreHosts(certsDir: string): Promise<string[]> {
+async function restoreHosts(certsDir: string): Promise<string[]> {
   const { refused } = await cleanupHosts({ certsDir })
   await removeBootEntry(certsDir, false)
   return [...refused.map(({ folder }) => join(certsDir, folder)), ...(await asideDirs(certsDir))]
