@@ -8,6 +8,7 @@ import { installationFailed, mayFetch, testCache } from './test-cache.ts'
 /** Programs that are outdated or missing in Debian, and their conda-forge packages. */
 const packages = {
   coredns: 'coredns=1',
+  'current-kubectl': 'kubernetes-client>=1.34',
   etcd: 'etcd=3',
   gitea: 'gitea=1.25.5',
   helm: 'kubernetes-helm=4',
@@ -22,6 +23,7 @@ const packages = {
 
 /** Programs that are cached under another name than in their package. */
 const packagedNames: Readonly<Record<string, string>> = {
+  'current-kubectl': 'kubectl',
   helm3: 'helm',
   'oldest-kube-apiserver': 'kube-apiserver',
 }

@@ -76,15 +76,7 @@ export async function storeProgram(
 ): Promise<void> {
   const namesOf = (parts: readonly ProgramPart[]) => parts.map(({ metadata }) => metadata.name)
   const wanted = programConfigMaps(program, tools.namespace)
-  const text = await tools.kubectl([
-    'get',
-    'configmap',
-    ...namesOf(wanted),
-    '--ignore-not-found',
-    '--output=json',
-  ])
-  const found = text.trim() === '' ? { items: [] } : JSON.parse(text)
-  const parts: readonly ProgramPart[] = found.items ?? [found]
+  const parts = await tools.findAll<ProgramPart>('configmap', namesOf(wanted))
   const stored = new Map(parts.map(({ metadata, binaryData }) => [metadata.name, binaryData]))
   const needed = wanted.filter(
     ({ metadata, binaryData }) => !isDeepStrictEqual(stored.get(metadata.name), binaryData),

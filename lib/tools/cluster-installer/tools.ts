@@ -1,9 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { type ClusterTarget, helmTargetOf } from './cluster-target.ts'
+import { ignoreKubercDefaults } from './kuberc.ts'
 import { type KubeObject, nameLabel } from './plan/objects.ts'
 import { runTool, type ToolOptions } from './run-tool.ts'
 
 const pollIntervalMs = 1000
+/** In debug mode, Helm prints the values, which can contain credentials. Colours would change the text that is parsed. */
+const plainHelmOutput = { HELM_DEBUG: 'false', HELM_COLOR: 'never' }
 
 /** Kubectl and Helm, for one cluster and namespace. Every method can throw as `runTool` does. */
 export class ClusterTools {
@@ -46,14 +50,16 @@ export class ClusterTools {
     return [...this.#target.options, `--namespace=${this.namespace}`]
   }
 
-  kubectl(args: readonly string[], options?: ToolOptions): Promise<string> {
-    return this.run('kubectl', [...this.kubectlOptions, ...args], options)
+  async kubectl(args: readonly string[], options?: ToolOptions): Promise<string> {
+    await using setup = await ignoreKubercDefaults(this.kubectlOptions)
+    const env = { ...options?.env, ...setup.env }
+    return await this.run('kubectl', [...setup.options, ...args], { ...options, env })
   }
 
   helm(args: readonly string[], input?: string): Promise<string> {
     return this.run('helm', [...args, ...this.#helm.args, `--namespace=${this.namespace}`], {
       input,
-      env: this.#helm.env,
+      env: { ...this.#helm.env, ...plainHelmOutput },
     })
   }
 
@@ -72,8 +78,14 @@ export class ClusterTools {
   }
 
   async find<T = KubeObject>(resource: string, name: string): Promise<T | undefined> {
-    const text = await this.kubectl(['get', resource, name, '--ignore-not-found', '--output=json'])
-    return text.trim() === '' ? undefined : JSON.parse(text)
+    return (await this.findAll<T>(resource, [name]))[0]
+  }
+
+  /** Returns those of the named objects that exist. */
+  async findAll<T = KubeObject>(resource: string, names: readonly string[]): Promise<T[]> {
+    const text = await this.kubectl(['get', resource, ...names, '--ignore-not-found', '--output=json'])
+    const found = text.trim() === '' ? { items: [] } : JSON.parse(text)
+    return found.items ?? [found]
   }
 
   create(items: readonly object[], ...args: readonly string[]): Promise<string> {
@@ -81,8 +93,29 @@ export class ClusterTools {
     return this.kubectl(['create', '--filename=-', '--validate=false', ...args], { input })
   }
 
+  /**
+   * Deletes the objects, and verifies that each is gone or terminating, because kubectl also exits with 0 if it has cancelled.
+   * @throws StarlingError INSTALL_FAILED
+   */
   async delete(resource: string, names: readonly string[], ...args: readonly string[]): Promise<void> {
-    if (names.length > 0) await this.kubectl(['delete', resource, ...names, '--ignore-not-found', ...args])
+    if (names.length === 0) return
+    const command = ['delete', resource, ...names, '--ignore-not-found', ...args]
+    await this.kubectl([...command, '--interactive=false']).catch((error: unknown) => {
+      // Before version 1.29, kubectl has neither the option nor the prompt.
+      if (!describeError(error).includes('unknown flag: --interactive')) throw error
+      return this.kubectl(command)
+    })
+    const remaining = (await this.findAll(resource, names)).flatMap(({ metadata }) =>
+      metadata.deletionTimestamp === undefined ? metadata.name : [],
+    )
+    if (remaining.length > 0)
+      throw new StarlingError(
+        'INSTALL_FAILED',
+        `the ${resource} ${remaining.join(', ')} still exists after kubectl delete`,
+        {
+          hint: 'check any wrapper script of kubectl, and stop any tool that creates it again, such as Argo CD',
+        },
+      )
   }
 
   /** Waits between two polls. */

@@ -19,7 +19,7 @@ const namesOf = (program: typeof current) =>
 function toolsWith(t: TestContext, listing: string) {
   const tools = new ClusterTools('starling', { options: [], files: [] })
   t.mock.method(tools, 'run', async () => listing)
-  const { mock } = t.mock.method(tools, 'delete')
+  const { mock } = t.mock.method(tools, 'delete', async (_: string, __: readonly string[]) => {})
   return { tools, deleted: () => mock.calls.flatMap((call) => call.arguments[1]) }
 }
 

@@ -84,6 +84,8 @@ export class FakeKubernetes {
   /** Receives each command line of kubectl and Helm, and may throw or replace its output. */
   intercept: (line: string) => string | undefined = () => undefined
   readonly #setup: Setup
+  /** A real DaemonSet gives the successor of a deleted pod another name. Here, the next lookup by name misses it. */
+  readonly #replacedPods = new Set<string>()
   readonly #finishedTasks = new WeakSet<KubeObject>()
 
   constructor(setup: Setup = {}) {
@@ -219,7 +221,10 @@ export class FakeKubernetes {
       case 'get': {
         if (this.#setup.isNamespaced && args.includes('--all-namespaces')) throw new Error('forbidden')
         if (resources.split(',').includes(this.#setup.forbidden ?? '')) throw new Error('forbidden')
-        const items = this.objects.flatMap((one) => this.#withPods(one)).filter(isSelected)
+        const gone = names.filter((name) => this.#replacedPods.delete(name))
+        const items = this.objects
+          .flatMap((one) => this.#withPods(one))
+          .filter((one) => isSelected(one) && !gone.includes(one.metadata.name))
         if (args.includes('--no-headers')) return items.map(({ metadata }) => metadata.name).join('\n')
         return JSON.stringify(names.length === 1 ? items[0] : { items }) ?? ''
       }
@@ -246,6 +251,7 @@ export class FakeKubernetes {
               kind === 'Node' || kind === 'Namespace' || metadata.namespace !== 'starling',
           )
         for (const name of names) if (this.crashing.get(name) === 'until deleted') this.crashing.delete(name)
+        if (resources === 'pod') for (const name of names) this.#replacedPods.add(name)
         this.#delete(this.objects.filter(isSelected))
         return ''
       case 'patch':
