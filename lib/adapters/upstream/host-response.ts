@@ -32,7 +32,7 @@ export interface HostResponse extends HostStatus {
   readonly page?: Digest
   /** The status is one of the `denials`, and comes from a registry or its token service. */
   readonly isExplicit?: true
-  /** The host or its token service has responded 401 or 403, and not with a web page. Registries agree on no other format. */
+  /** The host or its token service has responded 401 or 403, and not with a web page. Registries agree on no other format. A diversion counts too. */
   readonly isDenied?: true
   /** The host has requested credentials on the way to this response. Containerd sends none otherwise. */
   readonly wasChallenged?: true

@@ -118,12 +118,17 @@ export async function probeHosts(
   const isSource = (id: string) =>
     known.length > 0 && known.every((one) => one === id) && !lacking.includes(id)
   const found = classify(responses, ({ host }) => isSource(hostId(host)))
+  const denial = denialIn(responses, hosts)
   if (found.outcome === 'outage')
-    return { result: 'unknown', cause: found.cause, problem: diversionIn(responses) ?? found.by?.problem }
+    return {
+      ...denial,
+      result: 'unknown',
+      cause: found.cause,
+      problem: diversionIn(responses) ?? found.by?.problem,
+    }
   const { outcome, by } = found
   const source = hostId(by.host)
   const names = [...new Set([reference, ...held])]
-  const denial = denialIn(responses, hosts)
   if (outcome === 'refused')
     return {
       ...denial,

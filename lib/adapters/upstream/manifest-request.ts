@@ -135,7 +135,10 @@ async function sendRequest(
       ...(request.keepsBody && { body }),
     }
   } catch (error) {
-    return unlessLogin(noResponse(host, error))
+    const failed = noResponse(host, error)
+    // No later check could notice that the image has become private, so it must not stay public.
+    const isDenied = failed.failure === 'diverted' && !request.stopsAtLogin
+    return unlessLogin({ ...failed, ...(isDenied && { isDenied }) })
   }
 }
 

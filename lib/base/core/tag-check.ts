@@ -11,7 +11,7 @@ export type TagCheck = {
    * set with a `page` if an earlier host has not responded to Starling, but may work for containerd.
    */
   readonly hasLogin?: true
-  /** A host has responded 401 or 403 without a web page, and none serves the tag. That may withdraw the cluster's build. */
+  /** A host has responded 401 or 403 without a web page or has diverted the request, and none serves the tag. That may withdraw the cluster's build. */
   readonly isDenied?: true
   /** Set with the state `down`, if a rate limit is its cause. */
   readonly limit?: RateLimit
