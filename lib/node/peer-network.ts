@@ -37,7 +37,8 @@ function lifecycleOf({ carriers, log }: PeerNetworkOptions, parts: Parts): Servi
       await services.start(parts.membership, parts.catalog, parts.integrity)
       await services.start(parts.imageAccess, tags.notes, tags.hints, tags.declarations, sources.rates)
       await services.start(sources.readAhead.spools, parts.portRecheck, {
-        start: () => store.start(withoutCarriers(carriers, parts.onStoreChange)),
+        start: () =>
+          store.start(withoutCarriers(carriers, parts.onStoreChange), (image) => tags.notes.rewritten(image)),
         stop: () => store.stop(),
       })
       // Flights stop first, because they would take the store's closed files for cancelled downloads.

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { type Backoff, backoffMs } from '../../base/core/backoff.ts'
-import type { BlobReader, StoreChange, StoreStatus } from '../../base/core/content-store.ts'
+import type { BlobReader, StoreChange, StoreImage, StoreStatus } from '../../base/core/content-store.ts'
 import { describeError, StarlingError } from '../../base/core/errors.ts'
 import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
 import { StoreView } from '../../base/core/store-view.ts'
@@ -20,6 +20,7 @@ type Listener = (change: StoreChange) => void | Promise<void>
  */
 export abstract class FollowedStore {
   protected readonly view = new StoreView()
+  protected onRewritten: ((image: StoreImage) => void) | undefined
   readonly #options: FollowedStoreOptions
   readonly #backoff: Backoff
   readonly #readers = new Set<BlobReader>()
@@ -42,9 +43,10 @@ export abstract class FollowedStore {
   /** Called when the state or problem changes, not on every retry. */
   protected abstract logStatus(status: StoreStatus): void
 
-  async start(listener: Listener): Promise<void> {
+  async start(listener: Listener, onRewritten?: (image: StoreImage) => void): Promise<void> {
     if (this.#running !== undefined) throw new StarlingError('INTERNAL', 'the store is already started')
     this.#listener = listener
+    this.onRewritten = onRewritten
     this.#running = this.#run()
   }
 

@@ -142,8 +142,12 @@ export interface ContentStore {
   /**
    * Starts watching, and resolves immediately even if the store is unavailable. The listener receives a snapshot first,
    * and each call is awaited before the next.
+   * @param onRewritten gets a name that was written without a change, as by a pull of the build that it already has
    */
-  start(listener: (change: StoreChange) => void | Promise<void>): Promise<void>
+  start(
+    listener: (change: StoreChange) => void | Promise<void>,
+    onRewritten?: (image: StoreImage) => void,
+  ): Promise<void>
   stop(): Promise<void>
   status(): StoreStatus
   /**

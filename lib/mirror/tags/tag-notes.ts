@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { affects } from '../../base/core/changes.ts'
 import { type CatalogService, digestsOf, type TagName, type TagNote } from '../../base/core/cluster.ts'
-import type { StoreChange } from '../../base/core/content-store.ts'
+import type { StoreChange, StoreImage } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { type KeptTag, maxKeptTags } from '../../base/core/kept-image.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
@@ -23,7 +23,7 @@ const disputeDelayMs = 250
 
 export interface TagNotesOptions {
   readonly catalog: Pick<CatalogService, 'findTag' | 'peerTagNotes' | 'setTagNotes' | 'onChanged'>
-  readonly pulls: Pick<TagPulls, 'finish' | 'removed'>
+  readonly pulls: Pick<TagPulls, 'finish' | 'confirmation' | 'removed'>
   /** Whether `resolveTags` is `current` for any registry. */
   readonly isEnabled: () => boolean
   /** Whether it is `current` for a tag, and the image is not excluded. */
@@ -143,6 +143,14 @@ export class TagNotes implements Service {
     this.#publish()
   }
 
+  /** Call when containerd has written a name again without changing it. */
+  rewritten(stored: StoreImage): void {
+    const image = this.#images.get(imageKey(stored.namespace, stored.name))
+    if (image === undefined || stored.kept) return
+    this.#pulledAgain({ ...image, stored })
+    this.#publish()
+  }
+
   /** Call after a change of the settings. */
   update(): void {
     for (const key of this.#notes.keys()) this.#changed.add(key)
@@ -217,6 +225,18 @@ export class TagNotes implements Service {
         this.#imported(image, provenance, previous)
     } else if (isPushed) this.#set(name, key, { kind: 'found', digest, sequence: own.sequence })
     else if (isNew) this.#pulled(image, own, previous)
+    else this.#pulledAgain(image)
+  }
+
+  /** A build is as new as the last pull in which the registry has named it, so a rollback counts on a node that never left that build. */
+  #pulledAgain(image: LocalImage): void {
+    const { key, digest, stored } = image
+    const name = tagOf(image)
+    const own = this.#notes.peek(buildKey(name, digest))
+    const pull = this.#options.pulls.confirmation(name, digest, stored.updatedMs ?? 0)
+    if (own === undefined || isDeliberate(own) || pull === undefined) return
+    const next = servedNote(digest, pull.notes, pull.sequence)
+    if (next.sequence > own.sequence) this.#set(name, key, { isPublic: own.isPublic, ...next })
   }
 
   #replaced(name: TagName, digest: Digest): void {

@@ -8,6 +8,8 @@ import type { RepositoryName } from '../access/rules/image-access.ts'
 import { type PullRecords, pulledNameOf, type RequestedPart, type TagPull } from './pull-records.ts'
 
 const maxPulls = 1_024
+/** A pull that downloads nothing ends within this time of its last request to the mirror, even at a slow registry. */
+const unchangedPullMs = 2 * retryTimings.responseMs
 
 export const nameOf = ({ registry, repository, tag }: TagName): string => `${registry}/${repository}:${tag}`
 
@@ -62,6 +64,21 @@ export class TagPulls {
     if (record && (known === undefined || known === last)) record.tagPull = undefined
     if (replaced !== undefined) this.removed(name, replaced, pull?.startedMs)
     return pull
+  }
+
+  /**
+   * Returns the pull in which the registry has named a build that the node already had under the tag. Such a pull downloads nothing, and
+   * only writes the tag again. So do a pull that the cluster has served and a change of labels, which must not make an old build new.
+   * @param writtenMs containerd's time of the write, by the wall clock
+   */
+  confirmation(name: TagName, digest: Digest, writtenMs: number): TagPull | undefined {
+    const [pull, earlier] = [this.last(name), this.#byBuild.peek(buildKey(name, digest))]
+    if (pull?.source !== 'registry' || (pull.digest ?? digest) !== digest) return undefined
+    const atMs = this.#clock.monotonicMs() - (this.#clock.wallMs() - writtenMs)
+    const mayHaveWritten = ({ startedMs }: TagPull) => atMs - startedMs < unchangedPullMs
+    if (earlier?.source === 'cluster' && mayHaveWritten(earlier)) return undefined
+    // Containerd's time is rounded down.
+    return atMs > pull.startedMs - 1 && mayHaveWritten(pull) ? pull : undefined
   }
 
   /** A build has lost the tag. Its pulls up to `untilMs` have ended without an arrival, because the node already had it. */

@@ -1,5 +1,5 @@
 import type { LRUCache } from 'lru-cache'
-import type { StoreBlob, StoreChange } from '../../../base/core/content-store.ts'
+import type { StoreBlob, StoreChange, StoreImage } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type { ParsedManifest } from '../../../base/core/manifest.ts'
 import type { Logger, Metrics } from '../../../base/core/ports.ts'
@@ -64,6 +64,8 @@ export interface SessionContext {
   readonly contentPath: string | undefined
   /** The state that has been reported to the listener. */
   readonly view: StoreView
+  /** See `ContentStore.start`. */
+  readonly onRewritten?: ((image: StoreImage) => void) | undefined
   readonly manifests: LRUCache<Digest, ParsedManifest | 'other'>
   readonly masks: MaskedBlobs
   /** Manifests that are referenced but not yet stored. When one arrives, it is parsed for its children. */

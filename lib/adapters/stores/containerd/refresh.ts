@@ -52,8 +52,8 @@ export async function refreshImage(
     )
   }
   const isSame = isDeepStrictEqual({ ...reported, updatedMs: 0 }, { ...image, updatedMs: 0 })
-  if (isSame && tree.blobs.every((blob) => context.view.has(blob))) return false
-  await emit({ type: 'image-put', image, blobs: tree.blobs })
+  if (isSame && tree.blobs.every((blob) => context.view.has(blob))) context.onRewritten?.(image)
+  else await emit({ type: 'image-put', image, blobs: tree.blobs })
   return false
 }
 

@@ -162,6 +162,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
         newFiles: new Map(),
         contentPath,
         view: this.view,
+        onRewritten: this.onRewritten,
         manifests: this.#manifests,
         masks: this.#masks,
         awaited: this.#awaited,
