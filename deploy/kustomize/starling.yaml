@@ -101,6 +101,7 @@ metadata:
 rules:
   # RBAC cannot restrict a list to the pods of one node.
   - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - {apiGroups: [""], resources: [namespaces], verbs: [get]}
 ---
 # Source: starling/templates/node-access.yaml
 apiVersion: rbac.authorization.k8s.io/v1

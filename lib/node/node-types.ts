@@ -1,6 +1,6 @@
 import type { NodeView } from '../base/core/ops-view.ts'
 import type { Endpoint, ExpectedNodes } from '../base/core/peer.ts'
-import type { ListPods } from '../base/core/pods.ts'
+import type { ListPods, ReadNamespace } from '../base/core/pods.ts'
 
 export interface StartOptions {
   /** The configuration file to watch for changes. */
@@ -18,8 +18,9 @@ export interface StartOptions {
   readonly expectedNodes?: ExpectedNodes | undefined
   /** Resolves once further variables of `configFile` are in the environment. The node starts without them, and then applies them. */
   readonly lateVariables?: Promise<void> | undefined
-  /** `public.duringOutage: namespaces` needs it. */
+  /** `public.duringOutage: namespaces` needs both. */
   readonly listPods?: ListPods | undefined
+  readonly readNamespace?: ReadNamespace | undefined
 }
 
 export interface RunningNode {

@@ -29,7 +29,7 @@ import type { LastUse, PeerNetwork, PeerNetworkOptions } from '../mirror/wiring/
 
 export type OutageOptions = Pick<
   PeerNetworkOptions,
-  'config' | 'registryClient' | 'upstream' | 'listPods' | 'clock' | 'log'
+  'config' | 'registryClient' | 'upstream' | 'listPods' | 'readNamespace' | 'clock' | 'log'
 >
 
 interface Parts {
@@ -50,7 +50,7 @@ export function createOutages(
   options: OutageOptions,
   { catalog, imageAccess, builds, notes, attempts, hasPage, isStillLimited, hints }: Parts,
 ) {
-  const { config, registryClient: client, upstream, listPods, clock, log } = options
+  const { config, registryClient: client, upstream, listPods, readNamespace, clock, log } = options
   const { images, settings } = imageAccess
   const servesAnyPod = () => settings().outageAudience === 'all'
   const declarations = new DeclaredOutages(
@@ -125,7 +125,12 @@ export function createOutages(
     images,
     records,
     silence,
+    async hasNodeCredentials(registry) {
+      const hosts = await client.allHostsOf(registry).catch(() => undefined)
+      return hosts?.some((host) => host.hasCredentials || host.hasClientCertificate) === true
+    },
     listPods,
+    readNamespace,
     listSandboxes: shareReads(async () => {
       if (config.store.type !== 'containerd') throw new Error('the store is not containerd')
       const { listPodSandboxes } = await import('../adapters/stores/containerd/cri-pods.ts')

@@ -99,7 +99,8 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     clock,
   })
   const privateManifests = new PrivateManifests({
-    hostsOf: (registry) => client.allHostsOf(registry),
+    client,
+    isHeld: ({ registry, digest }) => isInCluster(catalog, registry, digest),
     isOpen: (manifest) => images.accessOf(byDigest(withOriginal(manifest), manifest.digest)).isOpen,
     clock,
   })
@@ -228,6 +229,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       notes.storeChanged(change)
       failures.storeChanged(change)
       served.storeChanged(change)
+      privateManifests.storeChanged(change)
     },
     problems: () => [
       ...replaced.problems(),

@@ -1,5 +1,6 @@
 import type { NextHost } from './boot-entry.ts'
 import { type ClientKind, rightsOf } from './client.ts'
+import type { TestToken } from './credential-test.ts'
 import type { Digest } from './digest.ts'
 import type { LeaveReason } from './leave-reason.ts'
 import type { FetchedContent } from './manifest.ts'
@@ -59,6 +60,8 @@ export interface LookupQuery {
   readonly entry?: MirrorEntry
   /** A HEAD request, with which containerd starts a pull and has it authorized. */
   readonly head?: boolean
+  /** The request repeats one that got a `challenge`, or belongs to the same pull. */
+  readonly token?: TestToken
   /** The pulling node has found the blob among the ordinary layers of its pull's manifest. See lib/mirror/access/rules/blob-access.ts. */
   readonly isListedLayer?: boolean
   /** A peer requests the data of this node's prefetch. */
@@ -182,6 +185,8 @@ export interface Miss {
   readonly failure?: string
   /** Only for a new node. */
   readonly nextHost?: NextHost
+  /** The lookup waits for the result of this test for credentials, and the repeated request gets its answer. */
+  readonly challenge?: string
   /** For `private`. No client sees it. */
   readonly obstacle?: Obstacle | undefined
   /** The registry has just resolved the tag without credentials, so a HEAD request gets that response. */

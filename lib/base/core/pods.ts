@@ -47,6 +47,9 @@ export type ListPods = (
   options?: ListingOptions,
 ) => Promise<PodFacts[]>
 
+/** Throws if the API server does not respond, or has no such namespace. */
+export type ReadNamespace = (name: string) => Promise<{ readonly createdMs: number }>
+
 /** A pod of the API server that containerd has on this node. It outlasts a force deletion for as long as its kubelet pulls for it. */
 export type PodSandbox = Pick<PodFacts, 'namespace' | 'uid'>
 

@@ -1,14 +1,16 @@
 // Decides which build a pull gets. Pulls, the boot entry, `explain`, `images` and `status` all call `admit`. The rules are:
 //
 // 1. If the registry serves the pod, the pod gets the registry's build. Only Starling's own imports outrank it.
-// 2. If the registry fails, or keeps limiting the rate, a pod gets the cluster's build. Any pod gets a public or imported image.
-//    A private build goes only to a namespace that has already run that build with the same secrets' names.
+// 2. If the registry fails, or keeps limiting the rate, at any step of the pull, a pod gets the cluster's build. Any pod gets a public
+//    or imported image. A private build goes only to a user that has run it: one namespace, with the names of one set of pull secrets.
+//    A later namespace of the same name is another user, and a pod that names pull secrets must also send credentials.
 // 3. If the registry refuses or blocks, Starling does too. The exception is a formerly public build, which the namespaces that have
 //    run it keep. A deleted public tag still starts.
-// 4. A node never goes back to an older build of a tag, unless the registry names it.
+// 4. A node never replaces a build that a pod has run with an older one. A build is as new as the last pull in which the registry named it.
 // 5. When Starling cannot tell, the pull behaves as without a mirror, and `starling outage` lets the operator decide.
 //
 // `imageAccess` has already decided whether the image is open to any pod. For an open tag, tags/rules/builds.ts applies rule 4.
+// tags/private-manifests.ts applies rule 2 to the downloads of a pull that the registry has authorized.
 
 import type { Digest } from '../../base/core/digest.ts'
 import type { TagCheck } from '../../base/core/tag-check.ts'
@@ -156,7 +158,9 @@ function* admitClosed(pull: ClosedPull): Closed<OutageDecision> {
   const early = yield* earlyProof(pull, any)
   if (early === undefined && entry === 'first') return unproven
   // Rules 2 and 4 select the build.
-  const digest = isForAnyPod ? ((yield* askClosed('clusterBuild')) ?? noPod) : yield* buildOfUsers(pull)
+  const digest = isForAnyPod
+    ? ((yield* askClosed('clusterBuild')) ?? noPod)
+    : yield* buildOfUsers(pull, false)
   if (typeof digest !== 'string') return digest
   // Rules 2 and 3 need a proof that the registry has not refused the pod.
   const clients = isForAnyPod && early ? undefined : yield* askClosed('clients')
@@ -164,8 +168,17 @@ function* admitClosed(pull: ClosedPull): Closed<OutageDecision> {
   const lacking = early || !isWaiting ? undefined : yield* askClosed('podsWithoutServerError', digest)
   const proof = early ?? (lacking?.length === 0 ? 'reported' : yield* lateProof(pull, digest, isWaiting))
   if (proof === 'untried') return { state: proof }
-  if (proof !== undefined && (yield* mayServe(pull, digest, proof)))
-    return { state: 'served', digest, proof, namespaces: isForAnyPod ? [] : (clients?.namespaces ?? []) }
+  if (proof !== undefined) {
+    // The users are identified only now, so that no pull which the registry may serve waits for that.
+    const verified = isForAnyPod ? digest : yield* buildOfUsers(pull, true)
+    if (typeof verified !== 'string') return verified
+    if (yield* mayServe(pull, verified, proof)) {
+      const secret = isForAnyPod ? undefined : yield* missingSecret(pull, verified)
+      if (secret !== undefined) return { state: 'no-credentials', secret }
+      const namespaces = isForAnyPod ? [] : (clients?.namespaces ?? [])
+      return { state: 'served', digest: verified, proof, namespaces }
+    }
+  }
   if (lacking?.[0] !== undefined) return { state: 'not-failing', pod: lacking[0] }
   return isWaiting ? unproven : noPod
 }
@@ -208,13 +221,28 @@ function* mayAcceptNextSecret({ awaitsCredentials }: ClosedPull): Closed<boolean
 }
 
 function* mayServe({ audience, listsPods }: ClosedPull, digest: Digest, proof: OutageProof): Closed<boolean> {
-  const { access, hosts } = yield* askClosed('standing', digest)
+  const { access, hosts, withdrawal } = yield* askClosed('standing', digest)
   if (access.isOpen) return true
+  if (proof === 'refused' && withdrawal !== 'refused') return false
   if (access.reason === 'blocked' || (audience === 'all' && access.reason === 'import-not-shared'))
     return false
   if (proof !== 'confirmed') return true
   // Outside a pod, a client may still reach a registry that has never responded, as `ctr --plain-http` does after the second entry.
   return hosts === undefined && (listsPods || !(yield* askClosed('hasNeverResponded')))
+}
+
+/**
+ * If a pod's Secrets do not exist, the kubelet pulls without credentials. It would record a success as anonymous, and from Kubernetes 1.35
+ * then let any pod on the node run the image. Returns a secret that the pods name, if this attempt is such a pull.
+ */
+function* missingSecret({ isDeclared }: ClosedPull, digest: Digest): Closed<string | undefined> {
+  const [{ secret }, { access, withdrawal }] = [
+    yield* askClosed('clients'),
+    yield* askClosed('standing', digest),
+  ]
+  // The users of a build that is or was public have needed no credentials for it.
+  if (secret === undefined || isDeclared || access.isOpen || withdrawal !== undefined) return undefined
+  return (yield* askClosed('hasNodeCredentials')) || (yield* askClosed('hasCredentials')) ? undefined : secret
 }
 
 const areOlder = (builds: readonly RepositoryBuild[], than: RepositoryBuild) =>
@@ -224,8 +252,8 @@ const areOlder = (builds: readonly RepositoryBuild[], than: RepositoryBuild) =>
  * Each user wants the newest build that it has run. A request names no pod, so users that wait together get the oldest of those
  * builds: a namespace that has lost its access then sees nothing that the tag has named since.
  */
-function* buildOfUsers({ hasNoEndpoint }: ClosedPull): Closed<Digest | OutageDecision> {
-  const [clients, users] = [yield* askClosed('clients'), yield* askClosed('users')]
+function* buildOfUsers({ hasNoEndpoint }: ClosedPull, isVerified: boolean): Closed<Digest | OutageDecision> {
+  const [clients, users] = [yield* askClosed('clients'), yield* askClosed('users', isVerified)]
   const [build] = users.flatMap(({ newest }) => newest ?? []).sort((a, b) => a.taggedMs - b.taggedMs)
   if (build !== undefined)
     return obstacleTo(build, clients, users, yield* askClosed('ownBuilds')) ?? build.digest

@@ -35,6 +35,9 @@ export function clientsOf({ waiting, isRefresh }: Pullers, name: PulledName): Cl
     isRefresh: isRefresh === true,
     haveSeveralSecrets: waiting.some(({ pullSecrets }) => pullSecrets.length > 1),
     haveAllFailed: haveAllFailed(waiting, name),
+    secret: waiting.every(({ pullSecrets }) => pullSecrets.length > 0)
+      ? waiting.map(({ namespace, pullSecrets }) => `${namespace}/${pullSecrets[0]}`)[0]
+      : undefined,
   }
 }
 
@@ -42,6 +45,11 @@ export function clientsOf({ waiting, isRefresh }: Pullers, name: PulledName): Cl
 export function usersAmong({ naming, waiting }: Pullers) {
   return [...Map.groupBy(naming, userIdOf)].map(([userId, pods]) => {
     const waiter = pods.find((pod) => waiting.includes(pod))
-    return { userId, pod: podName(pods[0]!), waiter: waiter && podName(waiter) }
+    return {
+      userId,
+      namespace: pods[0]!.namespace,
+      pod: podName(pods[0]!),
+      waiter: waiter && podName(waiter),
+    }
   })
 }

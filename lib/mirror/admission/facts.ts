@@ -127,6 +127,8 @@ export interface Clients {
   readonly haveSeveralSecrets: boolean
   /** The pull has already failed for each of them. */
   readonly haveAllFailed: boolean
+  /** One of their pull secrets, as `NAMESPACE/NAME`. Undefined if a pod names none, and so may pull without credentials. */
+  readonly secret?: string | undefined
 }
 
 /** A namespace with one set of pull secrets, which has a pod on this node that names the image. */
@@ -152,11 +154,16 @@ export interface ClosedFacts {
   anyBuild(): Digest | undefined
   /** The build that the cluster would serve if the image were public. */
   clusterBuild(): Digest | undefined
-  /** The builds that this node has under the tag. */
+  /** The builds that this node has under the tag, and that any pod has run. */
   ownBuilds(): readonly RepositoryBuild[]
   standing(digest: Digest): BuildStanding
   clients(): Clients
-  users(): readonly User[]
+  /** @param isVerified skips the records that are older than their namespace, which costs a request for each namespace */
+  users(isVerified: boolean): readonly User[]
+  /** Whether containerd itself has credentials for the registry, which it does not send to the mirror. */
+  hasNodeCredentials(): boolean
+  /** Whether this attempt has credentials from the kubelet, valid or not. */
+  hasCredentials(): boolean
   /** See `SilentRegistries.find`. */
   silence(digest: Digest): 'silent' | 'page' | undefined
   /** See `podsWithoutServerError`. */
@@ -185,6 +192,7 @@ export type OutageProof =
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
  * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
  * - `older-build`: `pod` waits, but this node has a newer build of the tag than its namespace has run.
+ * - `no-credentials`: the waiting pods name pull secrets, such as `secret`, but the attempt has no credentials.
  * - `not-failing`: the registry fails for a pod, but may have refused the secret of `pod`.
  * - `no-pod`: no pod waits for a build that it has run, and that a node can serve. `lacks` is set if a pod does wait.
  */
@@ -196,5 +204,6 @@ export type OutageDecision =
       readonly namespaces: string[]
     }
   | { readonly state: 'no-record' | 'other-build' | 'older-build' | 'not-failing'; readonly pod: string }
+  | { readonly state: 'no-credentials'; readonly secret: string }
   | { readonly state: 'unproven' | 'untried' }
   | { readonly state: 'no-pod'; readonly lacks?: 'record' | 'build'; readonly isAirGapped?: true }

@@ -13,14 +13,17 @@ export async function observePull(
   if (claim !== undefined && target.kind === 'digest') {
     const part = { registry, repository, digest: target.digest, isManifest: claim.isManifest === true }
     if (claim.isPage) pages?.requested(registry)
+    const left =
+      entry === 'second' && part.isManifest ? await privateManifests?.afterDownload(part) : undefined
+    const replacement = left === 'failed' ? await lookUp() : undefined
+    if (replacement?.found) return replacement
+    privateManifests?.requested(part, entry)
     attempts.downloads(part, claim.isPage === true || entry === 'second')
     if (entry === 'first') limits?.pullProceeds(part)
     if (part.isManifest) pulls.manifestRequested(part)
     // The first entry has already tried the peers, and has settled this node's role in the download.
-    if (entry === 'second') {
-      const wasLeft = part.isManifest && (await privateManifests?.isLeftToRegistry(part))
-      return miss(registry, 'registry-failed', failures.unserved(part, wasLeft === true))
-    }
+    if (entry === 'second')
+      return miss(registry, 'registry-failed', failures.unserved(part, left === 'unexplained'))
     const answer = await lookUp()
     if (answer.found) return answer
     // A repeated claim has no entry either.

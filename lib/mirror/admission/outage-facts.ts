@@ -1,7 +1,7 @@
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
-import type { ListPods, PodSandbox } from '../../base/core/pods.ts'
+import type { ListPods, PodSandbox, ReadNamespace } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { upTo, within } from '../../base/system/within.ts'
 import type { LimitedPulls } from '../access/limited-pulls.ts'
@@ -13,6 +13,7 @@ import type { SilentRegistries } from '../access/silent-registries.ts'
 import { byDigest, type HeldImage } from '../access/verdict.ts'
 import { admit } from './admit.ts'
 import { clientsOf, type Pullers, podName, pullersAmong, usersAmong } from './clients.ts'
+import type { TestCredentials } from './credential-tests.ts'
 import type { BuildStanding, ClosedFacts, ClosedPull, OutageDecision, RepositoryBuild } from './facts.ts'
 import { assume, type FactSources, gather } from './questions.ts'
 
@@ -20,8 +21,8 @@ import { assume, type FactSources, gather } from './questions.ts'
 const promptMs = 1_000
 
 export interface UseRecords {
-  /** Whether this user, or by default any, has run a build. */
-  hasRun(build: BlobName, userId?: string): boolean
+  /** Whether this user, or by default any, has run a build. An earlier use than `sinceMs` does not count. */
+  hasRun(build: BlobName, userId?: string, sinceMs?: number): boolean
   /** The builds that live nodes hold in a repository. */
   buildsIn(name: PulledName): readonly Digest[]
   /** Whether this node has the build under the tag. */
@@ -50,8 +51,11 @@ export interface OutageFactsOptions {
   readonly hasTriedAll: (name: PulledName) => Promise<boolean>
   /** See `decidingUrls`. */
   readonly manifestUrls: (image: HeldImage, isReported: (url: URL) => boolean) => Promise<readonly URL[]>
-  /** Undefined outside a pod. */
+  /** See `ClosedFacts`. Never rejects. */
+  readonly hasNodeCredentials: (registry: string) => Promise<boolean>
+  /** Both are undefined outside a pod. */
   readonly listPods: ListPods | undefined
+  readonly readNamespace: ReadNamespace | undefined
   /** Rejects if containerd does not respond. */
   readonly listSandboxes: () => Promise<readonly PodSandbox[]>
   readonly log: Logger
@@ -65,27 +69,42 @@ export class OutageFacts {
     this.#options = options
   }
 
-  /** Like `decide`, for a pull. */
-  async authorize(name: PulledName, entry: MirrorEntry | undefined): Promise<OutageDecision> {
+  /** Like `decide`, for a pull. @param testCredentials omitted if the request cannot be challenged */
+  async authorize(
+    name: PulledName,
+    entry: MirrorEntry | undefined,
+    testCredentials: TestCredentials = async () => false,
+  ): Promise<OutageDecision> {
     const { log } = this.#options
-    const decision = await this.decide(name, entry, { isPull: true })
+    const decision = await this.#decide(name, entry, testCredentials)
     if (decision.state === 'served') {
       const audience = decision.namespaces.length > 0 ? 'to its namespaces' : 'without authorization'
       const cause = decision.proof === 'refused' ? 'it was public' : 'its registry is down'
       log.warn({ ...decision, ...name }, `a private image is served ${audience}: ${cause}`)
     } else if ('pod' in decision)
       log.info({ ...decision, ...name }, 'a pod blocks a private image in an outage')
+    else if ('secret' in decision)
+      log.info({ ...name, pullSecret: decision.secret }, 'a pull without credentials gets no private image')
     return decision
   }
 
   /**
-   * Never rejects.
+   * Predicts the next attempt of the waiting pods, if their Secrets exist. Never rejects.
    * @param entry `second` means that containerd has just failed at the registry
    */
-  decide(name: PulledName, entry: MirrorEntry | undefined, { isPull = false } = {}): Promise<OutageDecision> {
+  decide(name: PulledName, entry: MirrorEntry | undefined): Promise<OutageDecision> {
+    return this.#decide(name, entry, undefined)
+  }
+
+  /** @param test undefined for a prediction */
+  #decide(
+    name: PulledName,
+    entry: MirrorEntry | undefined,
+    test: TestCredentials | undefined,
+  ): Promise<OutageDecision> {
     const isDeclared = this.#options.isDeclared(name.registry)
-    const pull = this.#pullOf(name, entry, isDeclared, isPull && !isDigest(name.reference))
-    return gather(admit(pull), this.#sources(name, isPull))
+    const pull = this.#pullOf(name, entry, isDeclared, test !== undefined && !isDigest(name.reference))
+    return gather(admit(pull), this.#sources(name, test))
   }
 
   /**
@@ -113,6 +132,8 @@ export class OutageFacts {
         haveAllFailed: false,
       }),
       users: () => [{ pod: 'any', waiter: 'any', ran: [build], wanted: [build], newest: build }],
+      hasNodeCredentials: () => false,
+      hasCredentials: () => true,
       silence: () => undefined,
       podsWithoutServerError: () => undefined,
       isDown: () => true,
@@ -146,7 +167,7 @@ export class OutageFacts {
     }
   }
 
-  #sources(name: PulledName, isPull: boolean): FactSources<ClosedFacts> {
+  #sources(name: PulledName, test: TestCredentials | undefined): FactSources<ClosedFacts> {
     const options = this.#options
     const { records, silence } = options
     const imageOf = (digest: Digest) => ({ digest, ...name })
@@ -166,21 +187,25 @@ export class OutageFacts {
       ownBuilds: () =>
         records
           .buildsIn(name)
-          .flatMap((digest) => (records.isOwn(name, digest) ? this.#buildOf(name, digest) : [])),
+          .filter((digest) => records.isOwn(name, digest) && records.hasRun(imageOf(digest)))
+          .map((digest) => this.#buildOf(name, digest)),
       standing: (digest) => this.#standingOf(imageOf(digest)),
       clients: async () => clientsOf(await pullers(), name),
-      users: async () => {
+      users: async (isVerified) => {
         const [users, builds] = [usersAmong(await pullers()), records.buildsIn(name)]
         return Promise.all(
-          users.map(async ({ userId, pod, waiter }) => {
+          users.map(async ({ userId, namespace, pod, waiter }) => {
+            const sinceMs = isVerified ? await this.#creationMs(namespace) : 0
             const ran = builds.flatMap((digest) =>
-              records.hasRun(imageOf(digest), userId) ? this.#buildOf(name, digest) : [],
+              records.hasRun(imageOf(digest), userId, sinceMs) ? this.#buildOf(name, digest) : [],
             )
             const wanted = waiter === undefined ? [] : ran.filter(({ digest }) => isNamed(digest))
             return { pod, waiter, ran, wanted, newest: await this.#newestOf(name, wanted) }
           }),
         )
       },
+      hasNodeCredentials: () => options.hasNodeCredentials(name.registry),
+      hasCredentials: () => test?.() ?? true,
       silence: (digest) => silence.find(imageOf(digest)),
       async podsWithoutServerError(digest) {
         const { waiting } = await pullers()
@@ -191,7 +216,7 @@ export class OutageFacts {
           await options.manifestUrls(imageOf(digest), isReported),
         )?.map(podName)
       },
-      isDown: (digest) => silence.isDown(imageOf(digest), isPull),
+      isDown: (digest) => silence.isDown(imageOf(digest), test !== undefined),
       hasNeverResponded: () => options.hasNeverResponded(name.registry),
       failsForContainerd: () => options.failsForContainerd(name),
       respondsToContainerd: async () => (await upTo(promptMs, options.failsForContainerd(name))) === false,
@@ -225,6 +250,20 @@ export class OutageFacts {
       access: images.accessOf(image),
       withdrawal: images.withdrawalOf(image),
       hosts: images.hostsOf(image.registry),
+    }
+  }
+
+  /** Infinite if the time is unknown, so that no record counts. */
+  async #creationMs(namespace: string): Promise<number> {
+    const { readNamespace, log } = this.#options
+    try {
+      return readNamespace ? (await within(listingMs, readNamespace(namespace))).createdMs : Infinity
+    } catch (error) {
+      log.warn(
+        { namespace, error: describeError(error) },
+        'cannot read a namespace, so its pods get no private image',
+      )
+      return Infinity
     }
   }
 

@@ -86,6 +86,15 @@ export function obstacleOf(
         fix: `check the blocking pod's secret, or if the registry is broken, ${declare}`,
         ifBroken: declare,
       }
+    case 'no-credentials': {
+      const fix = `create the Secret, or correct its entry for the registry; or run ${advice.plugin(`outage ${registry}`)}, after which any pod on that node may be able to run the image`
+      return {
+        reason: "the pull had no credentials, so the pod's pull Secret is probably missing",
+        subject: `secret ${decision.secret}`,
+        fix,
+        ifBroken: fix,
+      }
+    }
     case 'unproven':
       return {
         isUnproven: true,

@@ -24,6 +24,7 @@ import type { RegistryPages } from '../tags/registry-pages.ts'
 import type { ServedPulls } from '../tags/served-pulls.ts'
 import type { TagPulls } from '../tags/tag-pulls.ts'
 import type { TagSource } from '../tags/tag-source.ts'
+import type { TestCredentials } from './credential-tests.ts'
 import type { OutageFacts } from './outage-facts.ts'
 import { obstacleOf } from './reasons.ts'
 import type { TagFacts, TagResolution } from './tag-facts.ts'
@@ -48,7 +49,10 @@ export interface TagServices {
   readonly pulls: TagPulls
   readonly attempts: Pick<PullAttempts, 'observe' | 'downloads'>
   readonly failures: FailureObserver
-  readonly privateManifests?: Pick<PrivateManifests, 'resolved' | 'isLeftToRegistry'>
+  readonly privateManifests?: Pick<
+    PrivateManifests,
+    'resolved' | 'requested' | 'isLeftToRegistry' | 'afterDownload'
+  >
   readonly pages?: Pick<RegistryPages, 'requested'>
   readonly namespaces?: Pick<OutageFacts, 'authorize'>
   /** Observes each request for a tag or a digest at the second entry. */
@@ -96,7 +100,7 @@ export function createReferences(options: ReferencesOptions) {
   const originalsOf = originalNamesIn(catalog, options.tagRules)
 
   /** Returns the two steps of a request: `leftToUpstream`, and unless that declines it, `resolve`. */
-  function begin(registry: string, query: LookupQuery) {
+  function begin(registry: string, query: LookupQuery, testCredentials?: TestCredentials) {
     const { target, entry } = query
     const tag = target.kind === 'tag' ? target.tag : target.digest
     for (const repository of entry === 'second' ? originalsOf(registry, target.repository) : [])
@@ -128,7 +132,8 @@ export function createReferences(options: ReferencesOptions) {
       async leftToUpstream(): Promise<Miss | undefined> {
         const declined = await decline()
         if (declined === undefined) return undefined
-        const { digest, obstacle } = declined.miss === 'private' ? await forNamespaces(registry, query) : {}
+        const { digest, obstacle } =
+          declined.miss === 'private' ? await forNamespaces(registry, query, testCredentials) : {}
         const detail = `${registry} is down or has closed a public image, and public.duringOutage admits this pull`
         granted = digest && { digest, ...(current && { unchecked: `the tag was not checked: ${detail}` }) }
         const decision = digest && ({ basis: 'unchecked', detail, build: { digest } } as const)
@@ -152,6 +157,7 @@ export function createReferences(options: ReferencesOptions) {
   async function forNamespaces(
     registry: string,
     query: LookupQuery,
+    testCredentials: TestCredentials | undefined,
   ): Promise<{ digest?: Digest; obstacle?: Obstacle | undefined }> {
     const { target, entry } = query
     const { namespaces } = options.tags
@@ -160,7 +166,7 @@ export function createReferences(options: ReferencesOptions) {
     const tag = target.kind === 'tag' ? target.tag : undefined
     if (filter.excludes(registry, repository, tag) || isBypassed(registry, target.repository, tag)) return {}
     const name = { registry, repository, reference: target.kind === 'tag' ? target.tag : target.digest }
-    const decision = await namespaces.authorize(name, entry)
+    const decision = await namespaces.authorize(name, entry, testCredentials)
     return decision.state === 'served' ? decision : { obstacle: obstacleOf(name, decision) }
   }
 

@@ -18,6 +18,7 @@ import {
 } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { FetchedContent } from '../../base/core/manifest.ts'
+import { CredentialTests, type TestCredentials } from '../admission/credential-tests.ts'
 import { observePull } from '../admission/observed-pulls.ts'
 import { createReferences, type ReferencesOptions, type TagServices } from '../admission/references.ts'
 import { joinFlight, type LookupFlights } from '../flights/lookup.ts'
@@ -61,8 +62,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
   /** When a local client has last requested a tag of each repository. */
   const tagRequests = createLru<string, number>(maxRepositories)
   const lookUpForNewNode = createBootLookup(options)
+  const credentialTests = new CredentialTests()
 
-  async function lookup(asked: LookupQuery): Promise<LookupAnswer> {
+  async function lookup(asked: LookupQuery, testCredentials?: TestCredentials): Promise<LookupAnswer> {
     const registry = registryOfQuery(asked)
     const { role, usesPullRecords } = rightsOf(asked)
     if (role === 'new-node')
@@ -77,19 +79,23 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (intercepted !== undefined) return intercepted
     const delay = options.beforeLookup?.(registry, asked)
     if (delay !== undefined) await delay
-    const lookUp = () => lookupIn(registry, asked).then(observed)
+    const lookUp = () => lookupIn(registry, asked, testCredentials).then(observed)
     const isObserved =
       usesPullRecords && (asked.entry !== undefined || options.tagRules(registry).resolve === 'current')
     return isObserved ? observePull(registry, asked, lookUp, options.tags) : lookUp()
   }
 
-  async function lookupIn(registry: string, asked: LookupQuery): Promise<LookupAnswer> {
+  async function lookupIn(
+    registry: string,
+    asked: LookupQuery,
+    testCredentials?: TestCredentials,
+  ): Promise<LookupAnswer> {
     const image = { registry, repository: asked.target.repository }
     const path = `${registry}/${image.repository}`
     const { usesPullRecords, readsPrivate, reachesPeers } = rightsOf(asked)
     const isForPull = usesPullRecords && readsPrivate
     if (isForPull && asked.target.kind === 'tag') tagRequests.set(path, clock.monotonicMs())
-    const reference = begin(registry, asked)
+    const reference = begin(registry, asked, testCredentials)
     const declined = await reference.leftToUpstream()
     const isListedLayer = declined === undefined && (await access.isListedLayer(registry, asked))
     const query = { ...asked, isListedLayer }
@@ -177,7 +183,8 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     if (claim.isManifest) flights.beginPull(blob)
     const step = claim.isSpooled ? undefined : await selector.requested(blob, claim, isStored)
     const isHeld = claim.isManifest && held.found && step === undefined && rightsOf(query).usesPullRecords
-    if (isHeld && (await options.tags.privateManifests?.isLeftToRegistry(blob)))
+    const { entry } = query
+    if (isHeld && entry !== 'second' && (await options.tags.privateManifests?.isLeftToRegistry(blob, entry)))
       return miss(
         blob.registry,
         'private-manifest',
@@ -264,5 +271,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
     return answer
   }
 
-  return { lookup, list }
+  return {
+    lookup: (query) =>
+      query.head ? credentialTests.run(query, (test) => lookup(query, test)) : lookup(query),
+    list,
+  }
 }

@@ -8,7 +8,7 @@ import type { ContentStore, StoreChange } from '../../base/core/content-store.ts
 import type { Credentials } from '../../base/core/credentials.ts'
 import type { BlobName, RegistryControl } from '../../base/core/lookup.ts'
 import type { Endpoint, Member, MemberChange } from '../../base/core/peer.ts'
-import type { ListPods } from '../../base/core/pods.ts'
+import type { ListPods, ReadNamespace } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Rng, Service } from '../../base/core/ports.ts'
 import type { Problem } from '../../base/core/problems.ts'
 import type { Reference } from '../../base/core/reference.ts'
@@ -58,6 +58,7 @@ export interface PeerNetworkOptions {
   readonly upstream: UpstreamReach
   /** Undefined outside a pod. */
   readonly listPods?: ListPods | undefined
+  readonly readNamespace?: ReadNamespace | undefined
   readonly registryClient: RegistryClient
   /** The operator's definition of a name for this node's platform. */
   readonly importedBuild: (name: string) => Build | undefined

@@ -59,7 +59,7 @@ function createObserver({ exporter }: NodeContext, parts: NodeParts): NetworkObs
 
 /** Creates the mirror, which runs the registry API and a peer network. */
 export function createMirror(context: NodeContext, parts: NodeParts): Mirror {
-  const { role, discoverPeers, listPods } = context.options
+  const { role, discoverPeers, listPods, readNamespace } = context.options
   const { settings, agent } = parts
   const mirror = new Mirror({
     settings: settings.current(),
@@ -76,6 +76,7 @@ export function createMirror(context: NodeContext, parts: NodeParts): Mirror {
       upstream: parts.upstream,
       registryClient: parts.registryClient,
       listPods,
+      readNamespace,
       isSelfRevoked: parts.isSelfRevoked,
       cloneGuard: parts.cloneGuard,
       importedBuild: (name) => parts.clusterImports.reconciler.buildOf(name),

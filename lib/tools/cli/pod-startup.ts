@@ -4,13 +4,14 @@ import {
   listServiceNodes,
   readExternalIp,
 } from '../../adapters/kubernetes/addresses.ts'
+import { namespaceReader } from '../../adapters/kubernetes/namespaces.ts'
 import { createNodeApi, createPodClient, type NodeApi } from '../../adapters/kubernetes/node-api.ts'
 import { podLister } from '../../adapters/kubernetes/pods.ts'
 import { removeStartupTaint } from '../../adapters/kubernetes/startup-taint.ts'
 import { readZone } from '../../adapters/kubernetes/zone.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { Endpoint, ExpectedNodes } from '../../base/core/peer.ts'
-import type { ListPods } from '../../base/core/pods.ts'
+import type { ListPods, ReadNamespace } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { createSystemRng, systemClock } from '../../base/system/clock.ts'
 import { upTo } from '../../base/system/within.ts'
@@ -102,6 +103,10 @@ export class PodStartup {
 
   listPods(signal: AbortSignal): ListPods | undefined {
     return this.#options.listPods ? podLister(this.#send, process.env.NODE_NAME ?? '', signal) : undefined
+  }
+
+  readNamespace(signal: AbortSignal): ReadNamespace | undefined {
+    return this.#options.listPods ? namespaceReader(this.#send, signal) : undefined
   }
 
   /** Removes the startup taint once `pendingReason` returns undefined, or after the timeout. Never throws. */

@@ -56,6 +56,7 @@ export async function runNode(
         lateVariables,
         expectedNodes: pod?.expectedNodes(signal),
         listPods: pod?.listPods(signal),
+        readNamespace: pod?.readNamespace(signal),
         discoverPeers: pod && ((resolved) => pod.discoverPeers(resolved, port, log, signal)),
       })
       pendingReason = () => (pod?.isReadingNode ? 'the Node is still being read' : node.joinPending())

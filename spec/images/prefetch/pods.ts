@@ -42,6 +42,8 @@ export function podApi(pods: () => readonly { readonly metadata: { readonly name
   const requests: string[] = []
   const send: ApiClient = async (method, path) => {
     requests.push(`${method} ${decodeURIComponent(path)}`)
+    if (/\/namespaces\/[^/]+$/.test(path))
+      return { status: 200, text: JSON.stringify({ metadata: { creationTimestamp: new Date(0) } }) }
     const name = /metadata\.name=([^,&]+)/.exec(decodeURIComponent(path))?.[1]
     const items = pods().filter(({ metadata }) => name === undefined || metadata.name === name)
     return { status: 200, text: JSON.stringify({ items }) }

@@ -1,8 +1,9 @@
 import { test } from 'node:test'
-import { hostSample, quickPodSamples } from './histories/contract/samples.ts'
+import { hostSample, quickPodSamples, userSamples } from './histories/contract/samples.ts'
 import { assertRules, simulations, withPods } from './histories/contract/simulate.ts'
 
-for (const [title, steps] of Object.entries(quickPodSamples)) test(title, () => assertRules(withPods(steps)))
+for (const [title, steps] of Object.entries({ ...quickPodSamples, ...userSamples }))
+  test(title, () => assertRules(withPods(steps)))
 
 test('a host without a kubelet gets public images in an outage, and no private one', () =>
   assertRules({ ...simulations.hosts, seed: 0, steps: hostSample }))

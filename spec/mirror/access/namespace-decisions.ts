@@ -45,6 +45,8 @@ export interface Situation {
   readonly facts?: ImageFacts
   /** The builds that each namespace has run. */
   readonly ran?: Readonly<Record<string, readonly Digest[]>>
+  /** Each has also run them with a pod that names no secret. */
+  readonly hasRunWithoutSecrets?: boolean
   /** The build that the node has under the tag. */
   readonly own?: Digest
   readonly entry?: MirrorEntry | 'only'
@@ -62,6 +64,11 @@ export interface Situation {
   readonly limits?: 'anonymous'
   /** No holder serves its manifest. */
   readonly unreadable?: Digest
+  /** Every record has the time 1,000. By default, the namespaces are older. `unreadable` makes the API server fail. */
+  readonly createdMs?: Readonly<Record<string, number | 'unreadable'>>
+  /** Receives the name of each namespace that is read, and `credentials` for each test. */
+  readonly requests?: string[]
+  readonly credentials?: 'none' | 'containerd' | 'untestable'
   readonly sandboxes?: readonly PodSandbox[] | undefined
 }
 
@@ -74,6 +81,14 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     reference = held.reference,
   } = situation
   const withdrawalOf = (build: { digest: Digest }) => situation.withdrawn?.[build.digest]
+  const idsOf = (namespace: string) => [
+    idOf(namespace),
+    situation.hasRunWithoutSecrets && userIdOf({ namespace, pullSecrets: [] }),
+  ]
+  async function testCredentials() {
+    situation.requests?.push('credentials')
+    return situation.credentials === undefined
+  }
   return new OutageFacts({
     hasTriedAll: async () => situation.hasTriedAll === true,
     images: {
@@ -89,9 +104,10 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
             }),
     },
     records: {
-      hasRun: (build, id) =>
+      hasRun: (build, id, sinceMs = 0) =>
+        sinceMs <= 1000 &&
         Object.entries(ran).some(
-          ([name, builds]) => (id ?? idOf(name)) === idOf(name) && builds.includes(build.digest),
+          ([name, builds]) => idsOf(name).includes(id ?? idOf(name)) && builds.includes(build.digest),
         ),
       isOwn: (_, build) => build === situation.own,
       buildsIn: () => [...tagged, untagged],
@@ -114,11 +130,18 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
     isDeclared: () => situation.isDeclared === true,
     manifestUrls: async (_, isReported) => [new URL(manifestUrl)].filter(isReported),
     listPods: situation.isHost ? undefined : listing(() => pods),
+    async readNamespace(name) {
+      situation.requests?.push(name)
+      const createdMs = situation.createdMs?.[name] ?? 0
+      return createdMs === 'unreadable' ? assert.fail('403') : { createdMs }
+    },
+    hasNodeCredentials: async () => situation.credentials === 'containerd',
     listSandboxes: async () => situation.sandboxes ?? assert.fail(),
     log: recordingLog(),
   }).authorize(
     { registry: held.registry, repository: held.repository, reference },
     situation.entry === 'only' ? undefined : (situation.entry ?? 'second'),
+    situation.credentials === 'untestable' ? undefined : testCredentials,
   )
 }
 

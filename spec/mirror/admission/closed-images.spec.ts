@@ -28,7 +28,8 @@ function decisionOn(known: object) {
     ...standing('private'),
     ...known,
   }
-  const facts = new Proxy(values, { get: (_, name) => () => values[name as never] })
+  const factOf = (value: unknown) => (typeof value === 'function' ? value : () => value)
+  const facts = new Proxy(values, { get: (_, name) => factOf(values[name as never]) })
   return assume(admit(values as never as Parameters<typeof admit>[0]), facts as never)
 }
 
@@ -105,6 +106,21 @@ it('a waiting pod without a record learns that, and whether the registry counts 
     [{ clients: { waiting: [] } }, { state: 'no-pod' }],
   ] as const)
     assert.deepEqual(decisionOn({ audience: 'namespaces', users, ...known }), expected)
+})
+
+it("a formerly public build of an earlier tenant is no proof for the namespace's own private one", () => {
+  const formerlyPublic = { ...build, digest: fakeDigest('public'), taggedMs: 2 }
+  const known = {
+    audience: 'namespaces',
+    isDown: false,
+    users(isVerified: boolean) {
+      const newest = isVerified ? build : formerlyPublic
+      return [{ pod: 'shop/api', waiter: 'shop/api', ran: [newest], wanted: [newest], newest }]
+    },
+    standing: (digest: string) =>
+      standing('private', digest === formerlyPublic.digest ? { withdrawal: 'refused' } : {}).standing,
+  }
+  assert.equal(decide(known), 'unproven')
 })
 
 it("a node's tag does not go back, and the decision names the pod that has run only the older build", () => {

@@ -1,14 +1,23 @@
 import assert from 'node:assert/strict'
-import { it } from 'node:test'
+import { describe, it } from 'node:test'
 import { foundIn, type LookupAnswer, miss } from '../../../lib/base/core/lookup.ts'
 import { PrivateManifests } from '../../../lib/mirror/tags/private-manifests.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 
-function setUp({ registry = 'r.test', urls = ['https://r.test/v2'], isOpen = false } = {}) {
+function setUp({ registry = 'r.test', urls = ['https://r.test/v2'], isOpen = false, isHeld = true } = {}) {
   const clock = { nowMs: 0, monotonicMs: () => clock.nowMs, wallMs: () => 0 }
   const blob = { registry, repository: 'app', digest: fakeDigest('manifest') }
+  /** The responses of the registry's hosts to Starling's own download. */
+  const own = { statuses: [401] as (number | string)[], requests: [] as object[] }
   const manifests = new PrivateManifests({
-    hostsOf: async () => urls.map((url) => ({ url })),
+    client: {
+      allHostsOf: async () => urls.map((url) => ({ url })),
+      async requestManifest(_, request) {
+        own.requests.push(request)
+        return own.statuses.map((status) => ({ status, host: { url: '' } }))
+      },
+    },
+    isHeld: () => isHeld,
     isOpen: () => isOpen,
     clock,
   })
@@ -17,7 +26,13 @@ function setUp({ registry = 'r.test', urls = ['https://r.test/v2'], isOpen = fal
     manifests.resolved(blob, answer)
     return manifests.isLeftToRegistry(blob)
   }
-  return { clock, blob, manifests, pull }
+  /** A pull up to its request for a manifest. Returns whether containerd downloads that from the registry. */
+  function download(manifest = blob, entry: 'first' | null = 'first') {
+    manifests.resolved(blob, miss(registry, 'private', ''))
+    manifests.requested(manifest, entry ?? undefined)
+    return manifests.isLeftToRegistry(manifest, entry ?? undefined)
+  }
+  return { clock, blob, manifests, pull, download, own }
 }
 
 it('every private pull that the registry has resolved downloads its manifests there', async () => {
@@ -51,3 +66,78 @@ for (const [title, options] of [
   it(`the cluster serves the manifests of ${title}`, async () => {
     assert.equal(await setUp(options).pull(), false)
   })
+
+describe('after containerd has failed to download a manifest', () => {
+  for (const [statuses, expected] of [
+    [[429], 'failed'],
+    [[500], 'failed'],
+    [[403, 503], 'failed'],
+    [[401], 'unexplained'],
+    [[412], 'unexplained'],
+    [[429, 401], 'unexplained'],
+    [['ECONNREFUSED'], 'unexplained'],
+    [[], 'unexplained'],
+  ] as const)
+    it(`it counts as ${expected} if Starling's own download gets ${statuses}`, async () => {
+      const { blob, manifests, download, own } = setUp()
+      own.statuses = [...statuses]
+      await download()
+      assert.equal(await manifests.afterDownload(blob), expected)
+      const { repository, digest: reference } = blob
+      assert.deepEqual(own.requests, [{ repository, reference, method: 'GET', ignoresPause: true }])
+      assert.equal(await download(), true, 'the next manifest may be blocked')
+    })
+
+  it('Starling sends no request unless it has withheld a manifest that the cluster holds', async () => {
+    const { blob, manifests, download, own } = setUp({ isHeld: false })
+    own.statuses = [429]
+    assert.equal(await manifests.afterDownload(blob), undefined)
+    await download()
+    assert.equal(await manifests.afterDownload(blob), 'unexplained')
+    assert.deepEqual(own.requests, [])
+  })
+
+  it("the cluster serves it after a timeout, and the pull's other manifests too", async () => {
+    const { blob, manifests, download, clock } = setUp()
+    await download()
+    clock.nowMs = 20_000
+    assert.equal(await download(), true, "another pod's pull")
+    clock.nowMs = 30_000
+    assert.equal(await manifests.afterDownload(blob), 'failed')
+    assert.equal(await download({ ...blob, digest: fakeDigest('platform') }), false)
+    clock.nowMs = 60_000
+    assert.equal(await download(), true)
+  })
+})
+
+describe("the kubelet's retry", () => {
+  type Parts = ReturnType<typeof setUp>
+  const stored = (digest: Parts['blob']['digest']) =>
+    ({ type: 'blob-put', blob: { digest, sizeBytes: 1, sources: [], children: [] } }) as const
+
+  for (const [title, isLeft, between] of [
+    ['never ended', false, ({ manifests }) => manifests.storeChanged(stored(fakeDigest('other')))],
+    ['was blocked', true, ({ manifests, blob }) => manifests.afterDownload(blob)],
+    ['was stored', true, ({ manifests, blob }) => manifests.storeChanged(stored(blob.digest))],
+    [
+      'was followed by a layer',
+      true,
+      ({ manifests, blob }) => manifests.requested({ ...blob, digest: fakeDigest('layer') }, 'first'),
+    ],
+    ['belongs to a much earlier pull', true, ({ clock }) => Object.assign(clock, { nowMs: 600_000 })],
+  ] satisfies [string, boolean, (parts: Parts) => unknown][])
+    it(`gets the manifest from the ${isLeft ? 'registry' : 'cluster'} if the last download ${title}`, async () => {
+      const parts = setUp()
+      await parts.download()
+      await between(parts)
+      parts.clock.nowMs += 310_000
+      assert.equal(await parts.download(), isLeft)
+    })
+
+  it('gets the manifest from the registry if no second entry would have shown a block', async () => {
+    const { download, blob, clock } = setUp()
+    await download(blob, null)
+    clock.nowMs = 310_000
+    assert.equal(await download(blob, null), true)
+  })
+})

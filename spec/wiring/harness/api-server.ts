@@ -21,6 +21,8 @@ const token = 'service-account-token'
 export async function startApiServer() {
   const api = {
     pods: new Set<ApiPod>(),
+    /** The creation time of each namespace that is not as old as the cluster. */
+    namespaces: new Map<string, Date>(),
     /** How often it has listed pods. */
     podLists: 0,
     node: {
@@ -52,6 +54,8 @@ export async function startApiServer() {
 
   function read(url: URL): object | undefined {
     if (url.pathname.endsWith('/pods')) return { items: listPods(url) }
+    const namespace = /^\/api\/v1\/namespaces\/([^/]+)$/.exec(url.pathname)?.[1]
+    if (namespace) return { metadata: { creationTimestamp: api.namespaces.get(namespace) ?? new Date(0) } }
     if (url.pathname.endsWith('/endpointslices')) return { items: [{ endpoints: api.endpoints }] }
     if (url.pathname.endsWith('/nodes')) return { items: [api.node] }
     return url.pathname.includes('/nodes/') ? api.node : undefined

@@ -19,6 +19,7 @@ import type { PushedImage, Registry } from './registry.ts'
 const { readConfig, startNode } = await import('../../../lib/index.ts')
 const { createPodClient } = await import('../../../lib/adapters/kubernetes/node-api.ts')
 const { podLister } = await import('../../../lib/adapters/kubernetes/pods.ts')
+const { namespaceReader } = await import('../../../lib/adapters/kubernetes/namespaces.ts')
 
 const { Mirror } = await import('../../../lib/node/mirror.ts')
 
@@ -151,8 +152,12 @@ export class TestNode {
     const { configFile, name, log } = this
     const { role } = this.#place
     const { signal } = new AbortController()
-    const listPods = this.listsPods ? podLister(createPodClient(process.env), name, signal) : undefined
-    this.#running = await startNode(await this.#readConfig(), log, { configFile, role, listPods })
+    const send = this.listsPods ? createPodClient(process.env) : undefined
+    const api = send && {
+      listPods: podLister(send, name, signal),
+      readNamespace: namespaceReader(send, signal),
+    }
+    this.#running = await startNode(await this.#readConfig(), log, { configFile, role, ...api })
     await this.#running.whenReady({ signal: AbortSignal.timeout(waits.timeoutMs) })
   }
 

@@ -64,8 +64,12 @@ replaces the file. A CA elsewhere is mounted alone, because on a control plane n
 {{- end }}
 
 {{- define "starling.listsPods" -}}
-{{- if eq (include "starling.config" . | fromYaml | dig "public" "duringOutage" false | toString) "namespaces" }}true{{ end }}
+{{- include "starling.identifiesUsers" . }}
 {{- if include "starling.config" . | fromYaml | dig "prefetch" "enabled" false }}true{{ end }}
+{{- end }}
+
+{{- define "starling.identifiesUsers" -}}
+{{- if eq (include "starling.config" . | fromYaml | dig "public" "duringOutage" false | toString) "namespaces" }}true{{ end }}
 {{- end }}
 
 {{- /* The status of the running DaemonSet. It is empty in an installation and in `helm template`. */}}

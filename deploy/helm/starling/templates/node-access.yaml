@@ -24,6 +24,9 @@ rules:
   # RBAC cannot restrict a list to the pods of one node.
   - {apiGroups: [""], resources: [pods], verbs: [list]}
   {{- end }}
+  {{- if include "starling.identifiesUsers" . }}
+  - {apiGroups: [""], resources: [namespaces], verbs: [get]}
+  {{- end }}
   {{- $prefetch := include "starling.config" . | fromYaml | dig "prefetch" dict }}
   {{- if and $prefetch.enabled (dig "kinds" (list "Deployment") $prefetch | has "Deployment") }}
   - {apiGroups: [apps], resources: [deployments/scale], verbs: [get]}

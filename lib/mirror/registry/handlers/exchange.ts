@@ -2,6 +2,7 @@ import type { IncomingHttpHeaders, OutgoingHttpHeaders } from 'node:http'
 import type { NextHost } from '../../../base/core/boot-entry.ts'
 import { parseRange, wholeBody } from '../../../base/core/byte-range.ts'
 import { type ClientRights, rightsOf } from '../../../base/core/client.ts'
+import { challengeHeader, parseToken } from '../../../base/core/credential-test.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import type {
   BlobName,
@@ -61,6 +62,8 @@ export class Exchange {
   local: boolean | undefined
   /** `requeue` has sent the response. */
   isRequeued = false
+  /** The response only makes containerd repeat the request with a token. */
+  isChallenged = false
   /** Set for a new node's request: see `BootGate.admit`. */
   admit: ((exchange: Exchange, blob: BlobName) => Promise<boolean>) | undefined
 
@@ -86,12 +89,14 @@ export class Exchange {
   ): Promise<Found | FoundDownload | FoundSpool | undefined> {
     const { registry, from, head, platform, isListedLayer, entry } = this.request
     const wanted = !head && this.rights.downloadsForNode && target.kind === 'digest'
+    const token = head ? parseToken(this.headers.authorization) : undefined
     const answer = await services.control.lookup({
       registry,
       target,
       from,
       ...(entry && { entry }),
       ...(head ? { head } : {}),
+      ...(token && { token }),
       ...(isListedLayer && { isListedLayer }),
       ...(subject === 'blob' && !head && this.request.isUnfinished && { isUnfinished: true }),
       ...(platform === undefined ? {} : { platform }),
@@ -111,6 +116,7 @@ export class Exchange {
     this.registry = answer.registry
     this.local = answer.found && answer.source === 'store'
     if (answer.found && answer.source !== 'requeue') return answer
+    if (!answer.found && answer.challenge !== undefined) return void this.#challenge(answer.challenge)
     if (!answer.found && answer.generated && this.out.isToThisHost) return void this.#send(answer.generated)
     if (wanted && subject === 'blob' && answer.registry !== undefined)
       await untilOnline(services.control, answer.registry, this.out.signal)
@@ -129,6 +135,13 @@ export class Exchange {
     const canRetry = answer.miss === 'still-listing' && this.rights.role === 'peer'
     this.fail(canRetry ? { ...failure, ...askAgain } : failure, answer.nextHost)
     return undefined
+  }
+
+  #challenge(challenge: string): void {
+    this.isChallenged = true
+    const header = challengeHeader(this.headers.host ?? '', challenge)
+    this.out.head(401, { ...commonHeaders, 'www-authenticate': header, 'content-length': 0 }, 0)
+    this.out.finish()
   }
 
   #send({ digest, mediaType, bytes }: GeneratedContent): void {

@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { threadId } from 'node:worker_threads'
 import { type ClientKind, clientKind, rightsOf } from '../../../base/core/client.ts'
+import { tokenFor } from '../../../base/core/credential-test.ts'
 import { describeError } from '../../../base/core/errors.ts'
 import type { ContentRequest, RequestReport } from '../../../base/core/lookup.ts'
 import { mirrorOnlyHeader } from '../../../base/core/mirror-header.ts'
@@ -83,11 +84,17 @@ export class RegistryHandler {
     client: ClientAuthentication,
     admit?: Exchange['admit'],
   ): Promise<void> {
+    const { method = '', url = '' } = request
+    const token = client.ok && !client.isAnonymous && !client.boot ? tokenFor(method, url) : undefined
+    // The server discards every request's body. Containerd expects another field in response to each method.
+    if (token !== undefined)
+      return void response
+        .setHeader('content-type', 'application/json')
+        .end(JSON.stringify({ token, access_token: token }))
     const startedMs = this.#services.now()
     const out = new ClientResponse(response, this.#services.limits.clientTimeoutMs, (event) =>
       this.#services.metrics.count('starling_parked_slots_total', { direction: 'upload', event }),
     )
-    const { method = '', url = '' } = request
     const connected = kindOfConnection(client)
     const { role, readsPrivate, seesReasons } = rightsOf({ from: connected })
     const headers = role === 'new-node' ? bootHeaders(request.headers) : request.headers
@@ -162,7 +169,7 @@ export class RegistryHandler {
       this.#active.delete(out)
       if (out.isAbandoned) exchange?.endedEarly(abortReason(out.signal))
       if (this.#active.size === 0) this.#onIdle?.()
-      this.#services.control.requested(report())
+      if (!exchange?.isChallenged) this.#services.control.requested(report())
     })
   }
 

@@ -82,6 +82,8 @@ export async function startNodes(
   const handlers = new Map<string, Parameters<PeerRpc['handle']>[1]>()
   const listeners = new Map<PeerId, Parameters<BroadcastBus['onMessage']>[0]>()
   const keepers = new Map<PeerId, KeepReconciler | undefined>()
+  /** The creation time of each namespace that has replaced another. */
+  const namespaces = new Map<string, number>()
   const running: Awaited<ReturnType<typeof start>>[] = []
 
   /** Sends a peer's request to each holder. */
@@ -157,6 +159,7 @@ export async function startNodes(
     const reach = createUpstreamReach({ ...ports, client: registryClient, isReachableByDefault: true })
     const upstream = Object.assign(reach, { checkTag: shareReads(reach.checkTag) })
     const listPods = hasPods ? async () => store.pods : undefined
+    const readNamespace = async (name: string) => ({ createdMs: namespaces.get(name) ?? 0 })
     const parts = {
       catalog,
       membership,
@@ -164,7 +167,15 @@ export async function startNodes(
       quarantine: { has: () => false, size: () => 0 },
     }
     const names = createImageNames(
-      { ...ports, config: { ...config(), dataDir }, settings, registryClient, upstream, listPods } as never,
+      {
+        ...ports,
+        config: { ...config(), dataDir },
+        settings,
+        registryClient,
+        upstream,
+        listPods,
+        readNamespace,
+      } as never,
       { ...parts, rpc, store: { manifestParents: (digest: Digest) => store.parentsOf(digest) } } as never,
     )
     const { imageAccess, tags, machineTags } = names
@@ -235,8 +246,12 @@ export async function startNodes(
       async request(
         registry: string,
         query: Omit<LookupQuery, 'registry' | 'from'>,
+        hasCredentials = false,
       ): Promise<Digest | undefined> {
-        const answer = await control.lookup({ ...query, registry, from: 'containerd' })
+        const asked = { ...query, registry, from: 'containerd' } as const
+        let answer = await control.lookup(asked)
+        if (!answer.found && answer.challenge !== undefined)
+          answer = await control.lookup({ ...asked, token: { challenge: answer.challenge, hasCredentials } })
         if (!answer.found) return query.head ? answer.resolved?.digest : undefined
         if (!hasCandidates(answer)) return undefined
         if (answer.source === 'store') return answer.digest
@@ -279,6 +294,7 @@ export async function startNodes(
   return {
     node,
     running,
+    namespaces,
     clock,
     async restart(index: number, whileStopped?: () => Promise<void>) {
       await node(index).stop()

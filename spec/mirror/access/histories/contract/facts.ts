@@ -46,9 +46,17 @@ const userOf = (pull: Pull) => `${pull.namespace} ${secretsOf(pull).map(({ name 
 
 /** A new build is requested repeatedly for this long after its first pull. */
 const newMs = 180_000
-const hiding = new Set<RegistryState>(['locked', 'refusing', 'broken-tokens', 'limit', 'anonymous-limit'])
+const hiding = new Set<RegistryState>([
+  'locked',
+  'diverted',
+  'refusing',
+  'broken-tokens',
+  'limit',
+  'anonymous-limit',
+])
 const withdrawals: Partial<Record<RegistryState, Standing>> = {
   locked: 'refused',
+  diverted: 'refused',
   refusing: 'refused',
   'broken-tokens': 'refused',
   blocked: 'blocked',
@@ -68,7 +76,7 @@ export class Facts {
   /** Every name of a completed import, because nodes may keep it as an ordinary image. */
   readonly #everImported: (Tag & Build)[] = []
   readonly #tags = new HeldTags()
-  readonly #runs: (Build & { readonly user: string; readonly tag: string | undefined })[] = []
+  #runs: (Build & { readonly user: string; readonly tag: string | undefined })[] = []
   #copies: Copy[] = []
   #faults = new Faults()
   /** By `keyOf`. */
@@ -108,6 +116,10 @@ export class Facts {
     return this.#imported.some((one) => sameBuild(one, build))
   }
 
+  isHeld(build: Build): boolean {
+    return this.#copies.some((copy) => sameBuild(copy, build))
+  }
+
   /** The build that Starling's import has under the pulled tag. */
   importOf(name: Tag | Build): Outcome {
     return 'tag' in name ? this.#imported.findLast((one) => sameTag(one, name))?.build : undefined
@@ -145,10 +157,15 @@ export class Facts {
     return this.#runs.findLast(isNamed)?.user === userOf(pull)
   }
 
-  /** Whether the pulling node has a newer build under the tag. */
+  /** Whether the pulling node has a newer build under the tag, and a pod has run that build. */
   goesBack(pull: Pull, build: number): boolean {
     const present = 'tag' in pull ? this.#tags.on(pull.node, pull) : undefined
     if (!('tag' in pull) || present === undefined || present === build) return false
+    if (
+      this.audience === 'namespaces' &&
+      !this.#runs.some((run) => sameBuild(run, { ...pull, build: present }))
+    )
+      return false
     return this.#tags.newestAmong(pull, [present, build]) === present
   }
 
@@ -197,11 +214,9 @@ export class Facts {
   }
 
   /** @param from `registry` if the registry has named the build */
-  pulled(pull: Pull, build: number, from: 'registry' | 'peer', wasSeenByStarling: boolean): void {
+  pulled(pull: Pull, build: number, from: 'registry' | 'peer'): void {
     const { node, repository } = pull
-    // A pull that stores nothing leaves no trace of the registry's response to containerd.
-    if ('tag' in pull && (wasSeenByStarling || this.#tags.on(node, pull) !== build))
-      this.#tags.set(node, pull, build, from)
+    if ('tag' in pull) this.#tags.set(node, pull, build, from)
     const isOwn = (one: Copy) => [node, keepers].includes(one.node) && sameBuild(one, { repository, build })
     const faults = this.#copies.filter(isOwn).flatMap((one) => [...one.hiddenBy])
     const hiddenBy = hiding.intersection(new Set([...faults, pull.isBrieflyLimited ? 'limit' : this.state]))
@@ -256,6 +271,11 @@ export class Facts {
       case 'evict':
         this.#copies = this.#copies.filter((copy) => copy.node !== step.node || !sameBuild(copy, step))
         this.#tags.delete((name) => name.node === step.node && sameBuild(name, step))
+        return
+      case 'recreate':
+        this.#runs = this.#runs.map((run) =>
+          run.user.startsWith(`${step.namespace} `) ? { ...run, user: 'an earlier tenant' } : run,
+        )
         return
       case 'endpoints':
         this.endpoints = step.endpoints

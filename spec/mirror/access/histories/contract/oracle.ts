@@ -1,11 +1,12 @@
 // The specification of admission, without any of Starling's code. These rules decide which build a pull gets:
 //
 // 1. If the registry serves the pod, the pod gets the registry's build. Only Starling's own imports outrank it.
-// 2. If the registry fails, or keeps limiting the rate, a pod gets the cluster's build. Any pod gets a public or imported image.
-//    A private build goes only to a namespace that has already run that build with the same secrets' names.
+// 2. If the registry fails, or keeps limiting the rate, at any step of the pull, a pod gets the cluster's build. Any pod gets a public
+//    or imported image. A private build goes only to a namespace that has already run that build with the same secrets' names.
+//    A later namespace of the same name has run nothing, and a pod that names secrets must also send credentials.
 // 3. If the registry refuses or blocks, Starling does too. The exception is a formerly public build, which the namespaces that have
 //    run it keep. A deleted public tag still starts.
-// 4. A node never goes back to an older build of a tag, unless the registry names it.
+// 4. A node never replaces a build that a pod has run with an older one. A build is as new as the last pull in which the registry named it.
 // 5. When Starling cannot tell, the pull behaves as without a mirror, and `starling outage` lets the operator decide.
 //
 // Two properties hold in every history:
@@ -16,7 +17,7 @@
 // A comment that begins with "Exception", here or in facts.ts, marks each deviation that the manual accepts.
 
 import { type Facts, isLoaded, type Outcome, type Standing } from './facts.ts'
-import { outages, type Pull } from './steps.ts'
+import { existingSecrets, outages, type Pull } from './steps.ts'
 
 /** `unavailable`: the cluster has withheld a build that it owes. `late`: the pod has waited for a needless back-off. */
 export type Violation =
@@ -49,9 +50,10 @@ type Response = 'fails' | 'limits' | 'refuses' | 'blocks' | 'unclear'
 
 const failure = undefined
 
+const isAccepted = (pull: Pull) => existingSecrets(pull).some(({ isValid }) => isValid)
+
 function responseTo(pull: Pull, facts: Facts): Response {
   const { state } = facts
-  const isAccepted = pull.hasCredentials && !pull.isRevoked
   // Rule 5: the operator decides.
   if (facts.isDeclared || outages.includes(state)) return 'fails'
   // The first attempt meets the limit, and the retry a refusal.
@@ -60,7 +62,7 @@ function responseTo(pull: Pull, facts: Facts): Response {
   if (state === 'limit') return pull.namespace === undefined ? 'unclear' : 'limits'
   if (state === 'blocked') return facts.published(pull) === undefined ? 'refuses' : 'blocks'
   // Only a pod's status shows this error, and it is ambiguous beside the refusal of another secret.
-  if (state === 'broken-storage' && isAccepted && pull.namespace !== undefined)
+  if (state === 'broken-storage' && isAccepted(pull) && pull.namespace !== undefined)
     return pull.hasStaleSecret ? 'unclear' : 'fails'
   // The registry fails for every node's Starling, and for some of the pod's requests.
   if (state === 'hiccup') return 'unclear'
@@ -75,6 +77,10 @@ function forEntitled(build: number, standing: Standing, response: Response, fact
   if (standing === 'refused' && facts.audience === 'namespaces') return [build]
   return response === 'unclear' ? [build, failure] : [failure]
 }
+
+/** The kubelet would record the pull as anonymous, and then let any pod on the node run the image. */
+const lacksCredentials = (pull: Pull, facts: Facts) =>
+  pull.hasCredentials && pull.lacksSecrets === true && facts.audience === 'namespaces' && !facts.isDeclared
 
 /** The outcomes of a pull that the registry does not serve. There are several if the rules allow several standings. */
 function fromCluster(pull: Pull, facts: Facts): Outcome[] {
@@ -92,17 +98,21 @@ function fromCluster(pull: Pull, facts: Facts): Outcome[] {
     // Rule 4.
     if (own === undefined || facts.goesBack(pull, own)) return [failure]
     return (own === newest ? [standing] : standings(own)).flatMap((its) =>
-      forEntitled(own, its, response, facts),
+      its === 'private' && lacksCredentials(pull, facts) ? [failure] : forEntitled(own, its, response, facts),
     )
   })
 }
 
 /** The registry has named a build, and has then failed to serve it to the pod. */
 function afterResolution(pull: Pull, resolved: number, facts: Facts): Outcome[] {
+  // Rule 3.
+  if (facts.state === 'blocked-download') return [failure]
+  // Rule 2: the registry has authorized the pod for that build.
+  if (isAccepted(pull) && facts.isHeld({ repository: pull.repository, build: resolved })) return [resolved]
   const held = fromCluster(pull, facts)
   // Containerd keeps the digest that it has resolved, so only a retry can get another build.
   if (pull.isAbandoned) return [resolved, failure]
-  // Exception: a private pull fails as without a mirror if the registry resolves its tag, and then fails to serve the manifest.
+  // The cluster has no build that the pod is known to be entitled to.
   if (held.includes(failure)) return [resolved, failure, ...(acceptsOld(pull, facts) ? held : [])]
   if (held.every((build) => build === resolved)) return [resolved]
   // Rule 1: the cluster's build is known to be old, so the pull policy decides.
@@ -159,7 +169,9 @@ export function judge(pull: Pull, observed: Observed, result: Result, facts: Fac
     !['fails', 'limits'].includes(responseTo(pull, facts))
   )
     return undefined
-  // Rule 4 outranks a promise to a namespace, which holds on the nodes that have no newer build.
+  // A promise to a namespace does not cover a pod without its Secret.
+  if (build === failure && lacksCredentials(pull, facts)) return undefined
+  // Rule 4 outranks such a promise, which holds on the nodes that have no newer build.
   const isKept = (builds: readonly number[]) =>
     build === failure ? builds.every((one) => facts.goesBack(pull, one)) : builds.includes(build)
   return promises.every(isKept) ? undefined : 'broken-promise'

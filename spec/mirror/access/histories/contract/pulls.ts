@@ -4,7 +4,7 @@ import { compareFailures, type Failure } from './failures.ts'
 import type { HistoryImages } from './images.ts'
 import { allowedOutcomes, judge, type Observed, type Result, type Violation } from './oracle.ts'
 import { promisesIn } from './promises.ts'
-import { type Pull, secretsOf } from './steps.ts'
+import { existingSecrets, type Pull, secretsOf } from './steps.ts'
 import { hostsOf } from './upstreams.ts'
 import type { ContractWorld } from './world.ts'
 
@@ -29,7 +29,7 @@ export class Pulls {
 
   /** One round of the kubelet, which tries each of the pod's secrets. */
   async round(node: number | 'control', pull: Pull, failures: Failure[] = []): Promise<Outcome> {
-    const secrets = secretsOf(pull)
+    const secrets = existingSecrets(pull)
     for (const secret of secrets.length > 0 ? secrets : [undefined]) {
       const cost = this.#world.upstreams.beginPull()
       const onError = (message: string) => void failures.push({ message, ...cost })
@@ -43,10 +43,11 @@ export class Pulls {
   /** The build that the registry names, although the control cannot download it. */
   #resolvedOnly(pull: Pull): Outcome {
     const { upstreams } = this.#world
-    const secrets = secretsOf(pull)
+    const secrets = existingSecrets(pull)
     // Starling's own request is anonymous, and so can succeed where the pod's credentials fail.
     const logins = 'tag' in pull && secrets.length > 0 ? [false] : []
-    if (upstreams.state.registry === 'quota') logins.push(secrets.some(({ isValid }) => isValid))
+    if (/^quota$|-download$/.test(upstreams.state.registry))
+      logins.push(secrets.some(({ isValid }) => isValid))
     const reference = 'tag' in pull ? pull.tag : this.#images.imageOf(pull).root.digest
     const request = {
       repository: this.#images.pathOf(pull),

@@ -118,6 +118,8 @@ class ContractHistory {
         return world.pass(healthyMs)
       case 'wait':
         return world.pass(step.seconds * 1000)
+      case 'recreate':
+        return world.kubelet?.recreate(step.namespace)
       case 'declare':
         return world.declare(step.isDown)
       case 'endpoints':
@@ -151,7 +153,7 @@ class ContractHistory {
       if (build === undefined || violation !== undefined) return { violation, build }
       this.#pulled(pull, build, observed)
     }
-    if (this.#runsContainers) {
+    if (this.#runsContainers && !pull.isUnused) {
       await world.run(node, this.#images.nameOf(pull))
       this.#facts.ran(pull, build)
     }
@@ -162,11 +164,7 @@ class ContractHistory {
 
   #pulled(pull: Pull, build: number, { resolved }: Observed): void {
     const [world, { repository }] = [this.#world, pull]
-    const wasChecked =
-      'tag' in pull &&
-      this.#facts.endpoints !== 'lacking' &&
-      world.upstreams.wasChecked(this.#images.pathOf(pull), pull.tag)
-    this.#facts.pulled(pull, build, build === resolved ? 'registry' : 'peer', wasChecked)
+    this.#facts.pulled(pull, build, build === resolved ? 'registry' : 'peer')
     world.upstreams.pulled(
       this.#images.pathOf(pull),
       'tag' in pull ? pull.tag : undefined,

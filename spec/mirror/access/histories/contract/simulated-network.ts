@@ -18,7 +18,9 @@ export function replace<T extends object, K extends keyof T>(target: T, key: K, 
 
 /** Passes Starling's requests to the registries without a socket, so that they take only virtual time. */
 export const connectInMemory = (upstreams: Upstreams) =>
-  replace(UpstreamConnections.prototype, 'send', async (url, { method, headers, onConnect }) => {
+  replace(UpstreamConnections.prototype, 'send', async (url, { method, headers, policy, onConnect }) => {
+    if (!policy.allows(url, url.hostname))
+      throw new RequestFailure('diverted', 'destination policy', `${url.host} is forbidden`)
     const host = upstreams.hostAt(url.href)
     const request = {
       method,

@@ -130,6 +130,7 @@ export async function startSimulatedContract({
           await elapse(dialMs.containerd, 'a connection attempt')
         const request = () => upstreams.respond(upstream, { repository, reference, ...client, role })
         const first = request()
+        if (first === 408 && node !== 'control') await elapse(dialMs.containerd, 'the wait for a response')
         const found = first === 503 && host === server ? request() : first
         if (typeof found !== 'number') return found
         const manifestUrl = `${upstreams.urlOf(upstream)}/v2/${repository}/manifests/${reference}`
@@ -139,7 +140,10 @@ export async function startSimulatedContract({
           : errorOf(found, manifestUrl)
       } else if (url.startsWith(mirror.url) && node !== 'control' && node !== stopped) {
         const entry = url.endsWith(secondEntryPath) ? 'second' : secondEntryHeader in headers && 'first'
-        const digest = await nodes.node(node).request(registry, { ...query, ...(entry && { entry }) })
+        const hasCredentials = client.hasCredentials || client.isRevoked
+        const digest = await nodes
+          .node(node)
+          .request(registry, { ...query, ...(entry && { entry }) }, hasCredentials)
         const data = digest && nodes.running.map(({ store }) => store.data.get(digest)).find(Boolean)
         if (digest && (data || role === 'resolve')) return blobOf(digest, data ?? new Uint8Array())
       }
@@ -211,6 +215,10 @@ export async function startSimulatedContract({
     kubelet: {
       setPod(node, pod) {
         nodes.node(node).store.pods = pod === undefined ? [] : [pod]
+      },
+      async recreate(namespace) {
+        await pass(1000)
+        nodes.namespaces.set(namespace, nodes.clock.wallMs())
       },
       present(node, name) {
         const { images, blobs } = nodes.node(node).store

@@ -27,8 +27,11 @@ const obstacles = ['hidden', 'anonymous-limit', 'hiccup', 'slow'] as const
  * `stalled`: the registry fails after a long silence, and the cache before it is slow.
  */
 type SampleState = 'maintenance' | 'hidden-page' | 'stalled'
-/** Every packet is dropped. Only the simulation can do that. */
-type SimulatedState = 'silent'
+/**
+ * Only the simulation has these. `silent`: every packet is dropped. `diverted`: like `locked`, but the token service is in an address
+ * class that only containerd contacts. The others affect only a manifest's GET, which times out, gives 503, or gives 412 after a login.
+ */
+type SimulatedState = 'silent' | 'diverted' | 'hanging-download' | 'failing-download' | 'blocked-download'
 /**
  * `limit`: every request gives 429, and with `account-limit` only those after a login. `broken-storage`: every authorized request gives
  * 503. `locked`: public repositories need credentials. `refusing`: no credentials suffice. `blocked`: every manifest gives 412.
@@ -65,6 +68,10 @@ export type Pull = (Tag | Build) & {
   readonly isRevoked?: boolean
   /** The pod lists a further secret first, which the registry refuses. */
   readonly hasStaleSecret?: boolean
+  /** With `hasCredentials`: the pod's Secrets do not exist, so the kubelet pulls without credentials. */
+  readonly lacksSecrets?: boolean
+  /** No container follows the pull. */
+  readonly isUnused?: boolean
   /** Default: `Always`. */
   readonly policy?: 'IfNotPresent'
   /** The registry limits every request until the first back-off. */
@@ -89,6 +96,9 @@ export function secretsOf({ hasCredentials, isRevoked, hasStaleSecret }: Pull): 
     ...(hasCredentials ? [{ name: 'pull', isValid: !isRevoked }] : []),
   ]
 }
+
+/** The secrets that the kubelet can send. */
+export const existingSecrets = (pull: Pull): Secret[] => (pull.lacksSecrets ? [] : secretsOf(pull))
 
 /** A `refused` import deletes its staged name, and an `interrupted` one leaves it. */
 export interface Import extends Tag, Build {
@@ -120,6 +130,8 @@ export type Step =
   /** The registry works for a minute. */
   | { readonly type: 'recover' }
   | { readonly type: 'wait'; readonly seconds: number }
+  /** The namespace is deleted, and another tenant gets its name. */
+  | { readonly type: 'recreate'; readonly namespace: string }
   /** `starling outage`, or its `--end`. */
   | { readonly type: 'declare'; readonly isDown: boolean }
   | { readonly type: 'endpoints'; readonly endpoints: Endpoints }
@@ -253,8 +265,17 @@ export function* randomNamespaceSteps(rng: Rng): Generator<Step> {
     if (own.type === 'registry' && own.state !== 'up' && rng.next() < 0.5) yield { ...own, state: 'failing' }
     else if (own.type !== 'pull') yield own
     else
-      for (const namespace of ['shop', 'bank', 'guest'].filter(() => rng.next() < 0.7))
-        yield { ...own, namespace, hasCredentials: own.hasCredentials && namespace !== 'guest' }
+      for (const namespace of ['shop', 'bank', 'guest'].filter(() => rng.next() < 0.7)) {
+        if (rng.next() < 0.1) yield { type: 'recreate', namespace }
+        const hasCredentials = own.hasCredentials && namespace !== 'guest'
+        yield {
+          ...own,
+          namespace,
+          hasCredentials,
+          lacksSecrets: rng.next() < 0.1,
+          isUnused: rng.next() < 0.15,
+        }
+      }
   }
 }
 

@@ -28,6 +28,8 @@ export const page: TestBlob = {
     yield pageText
   },
 }
+/** An address for documentation, which the simulation never contacts. */
+const divertedRealm = 'http://192.0.2.1'
 /** Longer than Starling waits for a host that it takes for silent. */
 const slowCacheMs = 600
 
@@ -85,8 +87,6 @@ export async function startUpstreams(slowMs = 3 * tagCheckMs) {
   /** `repository digest` of each manifest that the registry has refused to Starling. */
   const refused = new Set<string>()
   const restricted = new Set<string | undefined>()
-  /** `repository tag` of each tag that a host has resolved for Starling during the current pull. */
-  const checked = new Set<string>()
   const state = { registry: 'up' as RegistryState }
   let hasHiccuped = false
   let cost: PullCost = { requests: 0, logins: 0, probeRequests: 0 }
@@ -112,11 +112,17 @@ export async function startUpstreams(slowMs = 3 * tagCheckMs) {
     if (now === 'refusing' || request.isRevoked) return 401
     const isLimited = now === (hasCredentials ? 'account-limit' : 'anonymous-limit')
     if (isLimited || (now === 'quota' && role === 'manifest')) return 429
+    if (now === 'failing-download' && role === 'manifest') return 503
     const found = published.get(`${repository} ${reference}`)
     const isPrivate =
-      now === 'locked' || !repository.startsWith('open/') || restricted.has(found?.descriptor.digest)
+      now === 'locked' ||
+      now === 'diverted' ||
+      !repository.startsWith('open/') ||
+      restricted.has(found?.descriptor.digest)
     if (host === 'registry' && !hasCredentials && isPrivate) return 401
     if (now === 'broken-storage') return 503
+    if (now === 'hanging-download' && role === 'manifest') return 408
+    if (now === 'blocked-download' && role === 'manifest') return 412
     return now === 'blocked' && found !== undefined && role !== 'blob' ? 412 : (found ?? 404)
   }
 
@@ -156,18 +162,16 @@ export async function startUpstreams(slowMs = 3 * tagCheckMs) {
       : respond(host, { repository, reference, role, hasCredentials, isStarling })
     const sent: Record<string, string> = { 'docker-distribution-api-version': 'registry/2.0' }
     const error = needsToken ? '' : ',error="insufficient_scope"'
+    const realm = state.registry === 'diverted' ? divertedRealm : urls.get(host)
     if (found === 401)
-      sent['www-authenticate'] =
-        `Bearer realm="${urls.get(host)}/token",service="${probe ?? 'registry'}"${error}`
+      sent['www-authenticate'] = `Bearer realm="${realm}/token",service="${probe ?? 'registry'}"${error}`
     if (found === 401 && isStarling && !needsToken)
       refused.add(`${repository} ${published.get(`${repository} ${reference}`)?.descriptor.digest}`)
     // A registry's own 403 would withdraw its public images, whereas a firewall's must not.
     if (found === 403 && state.registry === 'forbidden') sent['content-type'] = 'text/html'
     if (typeof found === 'number') return responseOf(found, sent)
-    if (isStarling && !reference.includes(':')) {
-      if (state.registry === 'slow') await elapse(slowMs, "the registry's latency")
-      else checked.add(`${repository} ${reference}`)
-    }
+    if (isStarling && !reference.includes(':') && state.registry === 'slow')
+      await elapse(slowMs, "the registry's latency")
     const { mediaType, digest } = found.descriptor
     const described = { ...sent, 'content-type': mediaType, 'docker-content-digest': digest }
     return responseOf(200, described, await buffer(found.bytes()))
@@ -197,10 +201,8 @@ export async function startUpstreams(slowMs = 3 * tagCheckMs) {
     beginPull(): PullCost {
       cost = { requests: 0, logins: 0, probeRequests: 0 }
       hasHiccuped = false
-      checked.clear()
       return cost
     },
-    wasChecked: (repository: string, tag: string) => checked.has(`${repository} ${tag}`),
     restrict: ({ root }: TestImage) => void restricted.add(root.digest),
     /** Deletes a manifest with all its tags. */
     purge({ root }: TestImage): void {

@@ -28,6 +28,8 @@ export interface ContractWorld {
   readonly kubelet?: {
     /** Replaces the node's pods in the API server. */
     setPod(node: number, pod: PodFacts | undefined): void
+    /** Deletes a namespace, and creates another of the same name. */
+    recreate(namespace: string): Promise<void>
     /** The digest of the configuration of the image that the node has under a name. */
     present(node: number, name: string): string | undefined
   }
