@@ -7,7 +7,8 @@ import { describe, it } from 'node:test'
 import { checkServerIdentity } from 'node:tls'
 import { keptNamespace } from '../../lib/base/core/kept-image.ts'
 import { systemClock } from '../../lib/base/system/clock.ts'
-import { writtenBy } from '../support/released-fixtures.ts'
+import { type RecordedFiles, restoreFiles } from '../support/recorded-files.ts'
+import { readReleased, releasesWith } from '../support/released-fixtures.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes, changes, reloadsOn, restartsOn, startsWith } from './harness/features.ts'
 import { ports, type Settings, type TestNode } from './harness/node.ts'
@@ -207,16 +208,35 @@ changes('starling node revoke', 'shuts an agent out', async () => {
   )
 })
 
-it('an agent without a server lists the revoked names in the data of an early release', async () => {
-  const node = await join({}, 'upgraded')
-  assert.ok(typeof node !== 'string')
-  const file = node.at('data/cluster.json')
-  const { revoked: _, ...cache } = JSON.parse(await readFile(file, 'utf8'))
-  const revocations = writtenBy('da9c491', 'trust', 'revocations')[0]?.value
-  await writeFile(file, JSON.stringify({ ...cache, revocations }))
-  await server.stop()
-  await node.start()
-  assert.match(await node.run('status'), /^revoked: +worker-3$/m)
-  await node.stop()
-  await server.start()
+describe('on the recorded data of a cluster with a revoked node', () => {
+  const revokedOn = async (node: TestNode) => (await node.run('status')).match(/^revoked: +(.*)$/m)?.[1]
+
+  for (const release of releasesWith('revoked-node'))
+    it(`an agent without a server, and a server, list the name that ${release} has revoked`, async () => {
+      const recorded = readReleased<Record<'server' | 'agent', RecordedFiles>>(release, 'revoked-node')
+      const upgraded = await cluster.addMachine(`server-${release}`, serverSettings, 'server')
+      await upgraded.start()
+      const settings = {
+        server: `https://${upgraded.address}:${ports.supervisor}`,
+        tokenFile: upgraded.at('data/server/node-token'),
+      }
+      const follower = await join(settings)
+      assert.ok(typeof follower !== 'string')
+      await upgraded.stop()
+      const { authority } = JSON.parse(await readFile(upgraded.at('data/server/state.json'), 'utf8'))
+      const values = {
+        authority: JSON.stringify(authority),
+        server: upgraded.address,
+        agent: follower.address,
+      }
+      for (const [node, files] of [
+        [follower, recorded.agent],
+        [upgraded, recorded.server],
+      ] as const) {
+        await restoreFiles(node.at('data'), files, values)
+        await node.start()
+        assert.equal(await revokedOn(node), 'worker-3')
+        await node.stop()
+      }
+    })
 })

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { join } from 'node:path'
 import type { ClusterView } from '../trust/cluster-view.ts'
-import { closedNames } from '../trust/revocation-list.ts'
+import { isClosed, revokedNames } from '../trust/revocation-list.ts'
 import { readTrustText } from '../trust/text.ts'
 import { writePrivateFile } from './private-file.ts'
 import { readIfIntact } from './trust-folder.ts'
@@ -12,7 +12,7 @@ export interface ClusterCache {
   readonly embeddedRegistry: boolean
   readonly servers: ClusterView['servers']
   readonly revocations: ClusterView['revocations']
-  /** Node names that are still revoked. A reader derives them from `revocations`, because not every release has stored them. */
+  /** Node names that are still revoked. */
   readonly revoked: readonly string[]
   readonly rotation?: ClusterView['rotation'] | undefined
   /** `address:port` of known members, used as bootstrap peers. */
@@ -36,12 +36,22 @@ export async function readClusterCache(dataDir: string): Promise<ClusterCache> {
   try {
     const file = join(dataDir, cacheFile)
     const { text } = await readTrustText(file, { what: 'the cluster cache', secret: false })
-    const cache = { ...emptyCache, ...(JSON.parse(text) as Partial<ClusterCache>) }
-    const lists = [cache.servers, cache.revocations, cache.peers]
-    return lists.every(Array.isArray) ? { ...cache, revoked: closedNames(cache.revocations) } : emptyCache
+    const stored = JSON.parse(text) as Partial<ClusterCache>
+    const cache = { ...emptyCache, revoked: earlyRevokedNames(stored.revocations ?? []), ...stored }
+    const lists = [cache.servers, cache.revocations, cache.peers, cache.revoked]
+    return lists.every(Array.isArray) ? cache : emptyCache
   } catch {
     return emptyCache
   }
+}
+
+/**
+ * Early releases stored no `revoked`. The first one also closed no name, and listed the name of every revocation. So without a closed
+ * name, all of them count until a server responds.
+ */
+function earlyRevokedNames(revocations: ClusterCache['revocations']): string[] {
+  const closed = revocations.filter(isClosed)
+  return revokedNames(closed.length > 0 ? closed : revocations)
 }
 
 /** @throws StarlingError DISK_FULL, TRUST_FILE_INVALID */

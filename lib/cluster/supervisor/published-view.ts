@@ -1,6 +1,6 @@
 import { type ClusterState, stateHash } from '../trust/cluster-state.ts'
 import { revisionOf, viewOf } from '../trust/cluster-view.ts'
-import { closedNames } from '../trust/revocation-list.ts'
+import { isClosed, revokedNames } from '../trust/revocation-list.ts'
 import type { WatchChange } from './api.ts'
 
 /** Data derived from the cluster state. It is cached because thousands of nodes wait for the same response. */
@@ -13,7 +13,7 @@ const hashes = new WeakMap<ClusterState, string>()
 export function publishedView(state: ClusterState): PublishedView {
   return views.getOrInsertComputed(state, () => {
     const view = viewOf(state)
-    return { view, revision: revisionOf(view), revoked: closedNames(view.revocations) }
+    return { view, revision: revisionOf(view), revoked: revokedNames(view.revocations.filter(isClosed)) }
   })
 }
 

@@ -31,9 +31,9 @@ export function isClosed({ revokedMs }: Pick<Revocation, 'revokedMs'>): boolean 
   return revokedMs >= closedOffsetMs
 }
 
-/** The node names that are still revoked, sorted. */
-export const closedNames = (revocations: readonly Revocation[]): string[] =>
-  [...new Set(revocations.filter(isClosed).map(({ name }) => name))].sort()
+/** The distinct node names, sorted. */
+export const revokedNames = (revocations: readonly Revocation[]): string[] =>
+  [...new Set(revocations.map(({ name }) => name))].sort()
 
 /** Returns the Unix time at which the node was revoked or, if its name was later released, the time of release. */
 export function revokedAtMs(revocation: Pick<Revocation, 'revokedMs'>): number {

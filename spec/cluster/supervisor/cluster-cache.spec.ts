@@ -1,22 +1,24 @@
 import assert from 'node:assert/strict'
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { it } from 'node:test'
-import { readClusterCache } from '../../../lib/cluster/supervisor/cluster-cache.ts'
-import { writtenBy } from '../../support/released-fixtures.ts'
-import { tempFolder } from '../../support/temp-folder.ts'
+import { emptyCache, readClusterCache } from '../../../lib/cluster/supervisor/cluster-cache.ts'
+import type { RecordedFiles } from '../../support/recorded-files.ts'
+import { readReleased, releasesWith, withFile } from '../../support/released-fixtures.ts'
 
-async function revokedIn(revocations: unknown): Promise<readonly string[]> {
-  await using folder = await tempFolder('cache')
-  const cache = { revision: '1', embeddedRegistry: true, servers: [], revocations, peers: [] }
-  await writeFile(join(folder.path, 'cluster.json'), JSON.stringify(cache))
-  return (await readClusterCache(folder.path)).revoked
-}
+const read = (text: string) => withFile('cluster.json', Buffer.from(text), readClusterCache)
+const recordedBy = (release: string) =>
+  readReleased<Record<string, RecordedFiles>>(release, 'revoked-node').agent?.['cluster.json']?.text ?? ''
 
-it('the cache of a release that stored only the revocations yields the names that are still revoked', async () => {
-  assert.deepEqual(await revokedIn(writtenBy('da9c491', 'trust', 'revocations')[0]?.value), ['worker-3'])
+for (const release of releasesWith('revoked-node'))
+  it(`the cache of ${release} yields the name that is still revoked`, async () => {
+    assert.deepEqual((await read(recordedBy(release))).revoked, ['worker-3'])
+  })
+
+it('a cache whose revoked names were all released lists none', async () => {
+  const { revocations } = await read(recordedBy('da9c491'))
+  assert.deepEqual((await read(JSON.stringify({ ...emptyCache, revocations }))).revoked, [])
 })
 
-it('a cache with damaged revocations counts as empty', async () => {
-  for (const revocations of [[null], 'text']) assert.deepEqual(await revokedIn(revocations), [])
+it('a damaged cache counts as empty', async () => {
+  for (const damage of [{ revocations: [null] }, { revocations: 'text' }, { revoked: 'text' }])
+    assert.deepEqual(await read(JSON.stringify({ revision: '1', ...damage })), emptyCache)
 })
