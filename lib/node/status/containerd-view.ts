@@ -87,3 +87,7 @@ export function bypassReason(lines: readonly CheckLine[] = []): string | undefin
   return costProblems(lines.filter(({ cost, verdict }) => cost === mirrorBypassed && verdict === 'wrong'))[0]
     ?.message
 }
+
+/** Why this node's pulls certainly do not reach the mirror. Undefined if they do, or if that is unknown. It performs no I/O. */
+export const bypassOf = (sources: ContainerdSources): string | undefined =>
+  bypassReason(containerdView(sources))

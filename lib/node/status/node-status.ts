@@ -6,7 +6,7 @@ import { version } from '../../base/system/version.ts'
 import { keepView } from '../../images/keep/status.ts'
 import { accusationView, quarantineView } from '../../mirror/routing/quarantine/view.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import { bypassReason, containerdView } from './containerd-view.ts'
+import { bypassOf, bypassReason, containerdView } from './containerd-view.ts'
 import { contactsOf, nodeProblems } from './node-problems.ts'
 import { chainOf } from './own-chains.ts'
 import { privateProblems } from './private-problems.ts'
@@ -115,7 +115,7 @@ export function readyView(sources: StatusSources): ReadyView {
   else if (store.state !== 'connected') reason = `the store is not connected: ${store.problem ?? store.state}`
   else if (isListing) reason = 'the store is still being listed'
   if (sources.isStarting()) reason ??= 'the node is still starting'
-  const passedBy = network && bypassReason(containerdView(sources))
+  const passedBy = bypassOf(sources)
   return {
     ready: reason === undefined,
     reasons: reason === undefined ? [] : [reason],
