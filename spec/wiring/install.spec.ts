@@ -103,6 +103,23 @@ describe('kubectl starling install', () => {
     assert.deepEqual(releaseOf(cluster)?.values.config, { transfer: { metered: true } })
   })
 
+  it("prints the operator's steps before the plan, and only those if it must stop", async (t) => {
+    const containerdEdits = [{ file: '/etc/containerd/config.toml', isNew: true, lines: ['version = 3'] }]
+    const inspection = { containerdEdits, takenPorts: ['TCP 5001'] }
+    const stopped = await run(t, empty({ inspection }), 'install --dry-run', 1)
+    assert.match(stopped, /version = 3.*\[PORT_UNAVAILABLE\]/s)
+    assert.doesNotMatch(stopped, /plan:|kept images:|Helm values/)
+    const manual = '--set=containerd.manageHosts=false --set=ports.plain=5004'
+    const applied = await run(t, installed({ inspection: { containerdEdits } }), `install ${manual}`)
+    assert.match(applied, /version = 3.*127\.0\.0\.1:5004.*^plan:.*^ports:.*^changes:.*^kept images:/ms)
+  })
+
+  it('warns about a skipped node before the plan', async (t) => {
+    const cluster = empty()
+    cluster.crashing.set('starling-inspect-b', 'always')
+    assert.match(await run(t, cluster, 'install --dry-run'), /^warning: b: skipped.*plan:/ms)
+  })
+
   it('limits the history itself', async (t) => {
     const cluster = installed({ revisions: Array(12).fill({ version, values: {} }) })
     await run(t, cluster, 'install')

@@ -133,12 +133,12 @@ export async function inspectAndPlan(
         results.failures.length > 0 ? results.failures : [...skipped, ...proposed.warnings, noNode],
       )
     const planned = (await renderRelease(tools, release, proposed.values)).agent
-    options.showPlan(proposed, inspected, await podsOf(planned))
     session.warn([
       ...skipped,
       ...proposed.warnings,
       ...(running && isApplied ? manualChanges(running, planned) : []),
     ])
+    options.showPlan(proposed, inspected, await podsOf(planned))
     if (proposed.problems.length > 0) throw new InstallProblems(proposed.problems)
     if (options.dryRun !== undefined) return undefined
     if (isApplied) await session.confirm('Apply this plan?')

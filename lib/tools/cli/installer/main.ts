@@ -8,7 +8,6 @@ import { type ChartValues, mergeValues } from '../../cluster-installer/plan/valu
 import type { GivenValues } from '../../cluster-installer/release.ts'
 import type { InstallerSession } from '../../cluster-installer/session.ts'
 import { type CliContext, examples } from '../context.ts'
-import { printable } from '../output.ts'
 import { emptyProgram, runProgram } from '../program.ts'
 import { addBootConfig } from './boot-config.ts'
 import { addPodSteps } from './pod-steps.ts'
@@ -115,8 +114,8 @@ function addInstall(program: Command, context: CliContext): void {
     )
     .action(async (kubectlOptions: readonly string[], options: Options) => {
       const { runInstaller } = await import('./run.ts')
-      const { asComments, planText, valuesText } = await import('./text.ts')
-      const { containerdEditsText, manualStepsText } = await import('./containerd-text.ts')
+      const { asComments } = await import('./text.ts')
+      const { planPrinter } = await import('./plan-printer.ts')
       const { installOnCluster } = await import('../../cluster-installer/install.ts')
       const { writeManifests } = await import('../../cluster-installer/write-manifests.ts')
       const valuesIn = await readValues(options)
@@ -129,13 +128,7 @@ function addInstall(program: Command, context: CliContext): void {
         const request: ClusterInstallOptions = {
           ...(await valuesIn(session)),
           dryRun: options.dryRun,
-          showPlan(plan, facts, pods) {
-            session.report(`\n${planText(plan, facts, pods, options.namespace)}`)
-            for (const line of pods.warnings) context.note(printable(line))
-            const edits = containerdEditsText(facts.inspections, plan.distribution)
-            for (const steps of [edits, manualStepsText(plan, facts)]) if (steps !== '') session.report(steps)
-            if (options.dryRun !== undefined) context.write(valuesText(plan.values))
-          },
+          showPlan: planPrinter(session, context, options.dryRun !== undefined),
         }
         if (options.outputDir === undefined) await installOnCluster(session, request)
         else await writeManifests(session, resolve(options.outputDir), request)

@@ -12,10 +12,10 @@ type PlanRows = [label: string, value: string | string[]][]
 export function removalText(removal: ClusterRemoval, namespace: string): string {
   const { release, purgedKeys } = removal
   const values = release?.values ?? {}
+  const rows =
+    purgedKeys === undefined ? plainFacts(removal, namespace) : purgeFacts(removal, purgedKeys, namespace)
   return formatFacts([
-    ...(purgedKeys === undefined
-      ? plainFacts(removal, namespace)
-      : purgeFacts(removal, purgedKeys, namespace)),
+    ...rows.slice(0, 1),
     [
       'warning',
       [
@@ -34,6 +34,7 @@ export function removalText(removal: ClusterRemoval, namespace: string): string 
         ...when(values.bootEntry, "remove the boot entry from your node pools' user data"),
       ],
     ],
+    ...rows.slice(1),
   ])
 }
 

@@ -32,8 +32,6 @@ export function rollbackText({ from, to, staysPaused }: Rollback, namespace: str
       : `roll back Starling ${from.version} to ${target} (revision ${to.number}) in the namespace ${namespace}`
   return formatFacts([
     ['plan', action],
-    ['lost settings', lost.length === 0 ? 'none' : lost],
-    ['pods', staysPaused ? podEffectText('stay paused') : when(from !== to, podEffectText('restart'))],
     [
       'warning',
       [
@@ -49,5 +47,7 @@ export function rollbackText({ from, to, staysPaused }: Rollback, namespace: str
         ),
       ],
     ],
+    ['lost settings', lost.length === 0 ? 'none' : lost],
+    ['pods', staysPaused ? podEffectText('stay paused') : when(from !== to, podEffectText('restart'))],
   ])
 }

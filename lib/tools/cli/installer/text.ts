@@ -21,6 +21,7 @@ const registriesText = (names: readonly string[]) =>
   names.map((name) => (name === '*' ? '* (all)' : name)).join(', ')
 export const when = (condition: unknown, line: string) => (condition ? [line] : [])
 
+/** The changes and the operator's own part come first, and the settings follow after an empty line. */
 export function planText(
   plan: InstallPlan,
   facts: InstallFacts,
@@ -32,18 +33,21 @@ export function planText(
   const inspections = new Map([...facts.inspections].filter(([node]) => !unusable.includes(node)))
   const usable = decidingNodes(facts, effective)
   const dataDir = rancherDataDir(effective.containerd?.contentPath)
-  return formatFacts([
+  const decisions = formatFacts([
     ['plan', `${actionText(facts)} in the namespace ${namespace}`],
+    ['ports', `${peerPortsText(effective)} must be open between the nodes`],
+    ['stops sharing', release === undefined ? [] : droppedText(release, plan.values)],
     ['changes', release === undefined ? [] : changeLines(release, plan.values, image)],
     ['new defaults', newDefaultLines(facts, plan)],
     ['pods', when(release !== undefined || effect !== 'start', podEffectText(effect))],
     ['nodes', nodesText(plan, facts)],
     ['cannot use it', when(unusable.length, `${someOf(unusable)}; nothing below applies there`)],
+  ])
+  const settings = formatFacts([
     ['zones', zonesText(usable, effective)],
     ['distribution', `${plan.distribution} (${dataDir ?? effective.containerd?.socket})`],
     ['image', image],
     ['registries', registriesText(sharedRegistries(effective)) || 'none'],
-    ['stops sharing', release === undefined ? [] : droppedText(release, plan.values)],
     ['no default endpoint', when(blocked.length, registriesText(blocked))],
     [
       'private',
@@ -58,8 +62,8 @@ export function planText(
     ['in an outage', outageText(effective)],
     ['CAs', when(effective.hostCAs, someOf(["each node's operating system", ...plan.caFiles]))],
     ['embedded mirror', when(plan.embeddedRegistries.length, 'stays on, after Starling')],
-    ['ports', `${peerPortsText(effective)} must be open between the nodes`],
   ])
+  return `${decisions}\n${settings}`
 }
 
 function nodesText({ usableNodes }: InstallPlan, { inspections }: InstallFacts): string {
