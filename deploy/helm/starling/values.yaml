@@ -37,7 +37,7 @@ excludeReferences: []
 private: credentials
 # Exceptions to private, which any pod may pull from peers: imports (imported images; true by default only with credentials),
 # repositories (a list of prefixes) and duringOutage (private images while their registry is down).
-# duringOutage: namespaces serves them only to the namespaces that have run them, and lets Starling list pods.
+# duringOutage: namespaces serves them only to the namespaces that have run them, and lets Starling list pods and read namespaces.
 public: {repositories: [], duringOutage: namespaces}
 # Whether tags are resolved from peers: current (after a check at the registry, or if it is unavailable), true (without a check),
 # false, or a map by registry, in which "*" defaults to current.

@@ -29,7 +29,7 @@ export interface PullChecksOptions {
 }
 
 /**
- * Finds out whether a pull needs credentials, which Starling never sees, by requesting its manifest anonymously. Every pull without a
+ * Finds out whether a pull needs credentials, which Starling lacks, by requesting its manifest anonymously. Every pull without a
  * grant is checked, so an earlier refusal cannot keep a public image private. A refusal is no verdict, because the pull may fail.
  */
 export function checkPull(manifest: BlobName, options: PullChecksOptions): PullCheck {

@@ -1,6 +1,7 @@
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
 import type { ListPods, PodSandbox, ReadNamespace } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { upTo, within } from '../../base/system/within.ts'
@@ -10,7 +11,7 @@ import type { ImageAccess } from '../access/rules/image-access.ts'
 import { podsWithoutServerError } from '../access/rules/pull-errors.ts'
 import { listingMs, type PulledName } from '../access/rules/pulling-pods.ts'
 import type { SilentRegistries } from '../access/silent-registries.ts'
-import { byDigest, type HeldImage } from '../access/verdict.ts'
+import { byDigest, type HeldImage, keyOf } from '../access/verdict.ts'
 import { admit } from './admit.ts'
 import { clientsOf, type Pullers, podName, pullersAmong, usersAmong } from './clients.ts'
 import type { TestCredentials } from './credential-tests.ts'
@@ -19,6 +20,7 @@ import { assume, type FactSources, gather } from './questions.ts'
 
 /** In an outage, a pod with several secrets waits at most this long for a probe. */
 const promptMs = 1_000
+const maxNames = 256
 
 export interface UseRecords {
   /** Whether this user, or by default any, has run a build. An earlier use than `sinceMs` does not count. */
@@ -64,6 +66,8 @@ export interface OutageFactsOptions {
 /** Gathers the facts for `admit` about an image that its registry must authorize. */
 export class OutageFacts {
   readonly #options: OutageFactsOptions
+  /** Whether the last tested attempt for a name had credentials, by `keyOf`. A prediction cannot test that. */
+  readonly #hadCredentials = createLru<string, boolean>(maxNames)
 
   constructor(options: OutageFactsOptions) {
     this.#options = options
@@ -89,7 +93,7 @@ export class OutageFacts {
   }
 
   /**
-   * Predicts the next attempt of the waiting pods, if their Secrets exist. Never rejects.
+   * Predicts the next attempt of the waiting pods. Never rejects.
    * @param entry `second` means that containerd has just failed at the registry
    */
   decide(name: PulledName, entry: MirrorEntry | undefined): Promise<OutageDecision> {
@@ -205,7 +209,12 @@ export class OutageFacts {
         )
       },
       hasNodeCredentials: () => options.hasNodeCredentials(name.registry),
-      hasCredentials: () => test?.() ?? true,
+      hasCredentials: async () => {
+        if (test === undefined) return this.#hadCredentials.peek(keyOf(name)) ?? true
+        const result = await test()
+        this.#hadCredentials.set(keyOf(name), result)
+        return result
+      },
       silence: (digest) => silence.find(imageOf(digest)),
       async podsWithoutServerError(digest) {
         const { waiting } = await pullers()

@@ -148,6 +148,8 @@ export async function explainPrivate(
     const text = `the waiting pods of ${someOf(waiting.namespaces, 3)} get ${waiting.digest}: ${proofs[waiting.proof]}`
     return { ...result('warning', text, 'namespaces'), outage }
   }
+  if (waiting?.state === 'no-credentials')
+    return { ...result('bad', who, 'blocked', adviceOn(name, waiting)), outage }
   const isBlocked = waiting !== undefined && 'pod' in waiting
   if (isBlocked && (isFailing || waiting.state === 'not-failing'))
     return { ...result('bad', who, 'blocked', adviceOn(name, waiting)), outage }
