@@ -68,7 +68,7 @@ export function createOutages(
     lastUseMs = source
   }
   const records: UseRecords = {
-    hasRun: userRecords(catalog, settings, clock, (build, userId) => lastUseMs?.(build, userId)),
+    hasRun: userRecords(catalog, settings, (build, userId) => lastUseMs?.(build, userId)),
     buildsIn: ({ registry, repository }) =>
       hasRecords(settings()) ? catalog.builds(registry, repository) : [],
     isOwn: (name, digest) => notes.isOwn(tagOf(name), digest),

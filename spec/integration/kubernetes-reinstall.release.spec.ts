@@ -28,7 +28,7 @@ describe('the kept copies of a Helm release', { skip }, () => {
   let notes: string
   const onNodes = (script: string) =>
     Promise.all(cluster.machines.map((node) => node.type('sh', '-c', script)))
-  const copies = () => onNodes(`ctr -n ${keptNamespace} images ls -q | grep team/job@ || true`)
+  const copies = () => onNodes(`ctr -n ${keptNamespace} images ls -q | grep team/job:starling-kept || true`)
   const uninstall = () =>
     cluster.control.helm('uninstall', 'starling', ...inStarling, '--wait', '--cascade=foreground')
 

@@ -255,14 +255,15 @@ export async function startKubelets(
 
   /** Creates a container of a pod that the caller shows to the API server. Its UID is its name. */
   async function startContainer(index: number, pod: { namespace: string; name: string }, image: string) {
-    const { connected, id } = kubelets[index] as (typeof kubelets)[number]
+    const { connected, id, containers } = kubelets[index] as (typeof kubelets)[number]
     const labels = { 'io.kubernetes.pod.uid': pod.name, 'io.kubernetes.pod.namespace': pod.namespace }
-    await connected((cri) =>
+    const created = await connected((cri) =>
       cri.createContainer(id, pod.name, pod.name, { image, userSpecifiedImage: image }, labels),
     )
+    containers.set(pod.name, [...(containers.get(pod.name) ?? []), created])
   }
 
-  return Object.assign(runPod, { startContainer })
+  return Object.assign(runPod, { startContainer, deletePods })
 }
 
 export const withPrefetch = (config: object) => ({

@@ -62,7 +62,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack, env: Readonly<R
   lab.proxy.redirect(starlingProxyUser, upstream.host)
   for (const name of [goneRegistry, localRegistry])
     lab.proxy.pin(`${name}:443`, upstream.host.replace(/\d+$/, '9'))
-  const { startContainer } = await startKubelets(undo, { ...lab, nodes: [first, second] }, apis)
+  const { startContainer, deletePods } = await startKubelets(undo, { ...lab, nodes: [first, second] }, apis)
   let pods = 0
 
   /** Returns the image ID, or the error. */
@@ -135,6 +135,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack, env: Readonly<R
     control,
     pull,
     schedule,
+    deletePods,
     push,
     /** A private image that `shop` runs on the first node, and of which both Kubernetes nodes have the record. */
     async runInShop(repository: string, rules?: RepositoryRules) {

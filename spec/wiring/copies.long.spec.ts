@@ -5,7 +5,7 @@ import fs from 'node:fs/promises'
 import { syncBuiltinESMExports } from 'node:module'
 import { finished } from 'node:stream/promises'
 import { it, mock } from 'node:test'
-import { keptNamespace } from '../../lib/base/core/kept-image.ts'
+import { keptCopyOf, keptLabels, keptNamespace } from '../../lib/base/core/kept-image.ts'
 import { eventually, repeatUntil } from '../support/eventually.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes, reloadsOn } from './harness/features.ts'
@@ -17,6 +17,8 @@ const { statfs } = fs
 mock.method(fs, 'statfs', async (path: string) => ({ ...(await statfs(path)), blocks: 1e7, bavail: 3e6 }))
 syncBuiltinESMExports()
 
+const { ContainerdClient } = await import('../../lib/adapters/stores/containerd/client.ts')
+const { labelName } = await import('../../lib/adapters/stores/containerd/records.ts')
 const { PullPriority } = await import('../../lib/images/copies/pull-priority.ts')
 
 const cluster = await createCluster()
@@ -107,19 +109,32 @@ reloads('keepUsed.exclude', 'exempts a repository', {
   observe: () => a.holds(image, keptNamespace),
 })
 
-reloads('keepUsed.period', 'sets the days until a copy expires', {
-  ...ofNewImage,
-  cases: [
-    ['2d', 2],
-    ['8d', 8],
-  ],
-  observe() {
-    const copy = a.containerd.store
-      .in(keptNamespace)
-      .images.values()
-      .find(({ target }) => target?.digest === image.root.digest)
-    return Math.floor((Date.parse(copy?.labels['containerd.io/gc.expire'] ?? '') - Date.now()) / 86_400_000)
+reloads('keepUsed.period', 'ends a copy that was last used five days ago', {
+  with: { 'keepUsed.enabled': true },
+  waits: true,
+  async prepare() {
+    await cluster.reload({ 'keepUsed.enabled': true })
+    await runNewImage()
+    await becomes(keepers, ['a'])
+    pod?.[Symbol.dispose]()
+    a.containerd.remove(image.name)
+    using client = new ContainerdClient(a.containerd.socket)
+    for (const name of await client.images(keptNamespace)) {
+      const copy = keptCopyOf(name.labels)
+      if (copy?.digest === image.root.digest)
+        await labelName(
+          client,
+          keptNamespace,
+          name,
+          keptLabels({ ...copy, lastUsedMs: Date.now() - 5 * 86_400_000 }),
+        )
+    }
   },
+  cases: [
+    ['8d', ['a']],
+    ['2d', []],
+  ],
+  observe: keepers,
 })
 
 const setsBudget = {

@@ -32,6 +32,7 @@ export interface KeptTag {
 export interface KeptUser {
   /** See `userIdOf`. */
   readonly id: string
+  /** A time at which the namespace existed. `PodUsers` chooses it. */
   readonly lastUsedMs: number
 }
 
@@ -55,7 +56,7 @@ export type KeepReason = 'use' | 'rule'
 
 export interface KeptCopy extends KeptImage {
   readonly reason: KeepReason
-  /** The store deletes the copy at this time, even without Starling. */
+  /** The end of its lease, at which containerd deletes it, even without Starling. */
   readonly untilMs: number
   /** Identifies the set of its masked blobs. Absent if there is none. Any other value makes the node rewrite the copy. */
   readonly masks?: string
@@ -190,7 +191,9 @@ export function parseKeptImage(value: unknown): KeptImage | undefined {
 /** The labels that `keptCopyOf` reads. */
 export function keptLabels({ users, ...copy }: KeptCopy): Record<string, string> {
   const text = users?.map(({ id, lastUsedMs }) => `${id}:${lastUsedMs}`).join(' ')
-  return { [keptLabel]: JSON.stringify(copy), ...(text && { [usersLabel]: text }) }
+  // After a rollback, 0.16.0 would delete a copy that it knows to be of a used import.
+  const origin = copy.isImport && copy.reason === 'use' && { isImport: false, isUsedImport: true }
+  return { [keptLabel]: JSON.stringify({ ...copy, ...origin }), ...(text && { [usersLabel]: text }) }
 }
 
 /** Reads the record from a name's labels. */
@@ -202,6 +205,7 @@ export function keptCopyOf(labels: Labels): KeptCopy | undefined {
     const pairs = labels[usersLabel]?.split(' ').map((pair) => pair.split(':'))
     const image = parseKeptImage({
       ...value,
+      isImport: value.isUsedImport ?? value.isImport,
       users: pairs?.map(([id, time]) => ({ id, lastUsedMs: Number(time) })),
     })
     if (image === undefined || !isTime(value.untilMs)) return undefined
@@ -221,6 +225,8 @@ export interface ImageUse {
   readonly pod?: { readonly namespace: string; readonly name: string; readonly uid: string } | undefined
   /** The pod's `userIdOf`, and each `registry/repository` that it names. */
   readonly user?: { readonly id: string; readonly repositories: readonly string[] } | undefined
+  /** The time for that user's record, if it differs from `lastUsedMs`. */
+  readonly userMs?: number
   readonly sinceMs: number
   readonly lastUsedMs: number
   /** The container's pod has ended. */

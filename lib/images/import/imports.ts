@@ -52,7 +52,7 @@ export interface ClusterImportsOptions {
 /** The imports of `kubectl starling import`. Start it before the mirror, so that the first pull finds the entries. */
 export interface ClusterImports extends Service {
   readonly admin: AdminActions<`imports-${string}`>
-  readonly reconciler: Pick<ImportReconciler, 'buildOf' | 'entries' | 'storing' | 'progress'>
+  readonly reconciler: Pick<ImportReconciler, 'buildOf' | 'entries' | 'isRemoving' | 'storing' | 'progress'>
   problems(): Problem[]
   stored(change: StoreChange): void
   connected(rpc: PeerRpc): void

@@ -44,10 +44,14 @@ export function removeKept(
 ): Promise<readonly string[]> {
   return withWriter(keptStoreOf(config), async (writer) => {
     const names = options.keepsImage ? [] : await keptNames(writer, image)
+    // The builds that later imports have replaced go too.
+    const replaced = names.flatMap(({ copy }) =>
+      copy.isImport && copy.tags.some(({ tag }) => tagNameOf(copy, tag) === image) ? copy.digest : [],
+    )
     const { remove } = planRemoval(
       image,
       names.map(({ shown }) => shown),
-      options,
+      { digests: [...(options.digests ?? []), ...replaced] },
     )
     const selected = names.filter(({ shown }) => remove.includes(shown.name))
     const copies = selected.flatMap(({ copy, isMain }) => (isMain ? copy : []))

@@ -3,7 +3,6 @@ import type { KeptCopy, KeptImage } from '../../base/core/kept-image.ts'
 import { marksOf, reportingMark, runningMark, unkeptMarks } from './plan/cluster.ts'
 import type { KeepFacts } from './plan/image-plan.ts'
 import type { LocalImages } from './plan/local-images.ts'
-import { resolutionMs } from './plan/policy.ts'
 
 export interface AnnouncerOptions {
   readonly local: LocalImages
@@ -35,13 +34,9 @@ export class Announcer {
   }
 
   /** @param running undefined while the containers are unknown */
-  use(
-    unkept: readonly KeptImage[],
-    running: readonly KeptImage[] | undefined,
-    { policy, cluster }: KeepFacts,
-  ): void {
+  use(unkept: readonly KeptImage[], running: readonly KeptImage[] | undefined, { cluster }: KeepFacts): void {
     this.#options.announceUse?.([
-      ...unkept.flatMap((image) => unkeptMarks(image, resolutionMs(policy))),
+      ...unkept.flatMap(unkeptMarks),
       ...(running ?? [])
         .flatMap((image) => (image.path.length === 0 ? [image] : [image, { ...image, path: [] }]))
         .map(runningMark),

@@ -1,14 +1,14 @@
 import type { Entry } from '../../base/archive/import-entries.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
+import type { Digest } from '../../base/core/digest.ts'
 import type { Subscribable } from '../../base/core/ports.ts'
-import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import { imageTests } from './keep-facts.ts'
+import { exclusions } from './keep-facts.ts'
 import type { KeepPolicy } from './plan/policy.ts'
 import type { ServerRules } from './server-rules.ts'
 
 interface PolicySources {
   readonly settings: Subscribable<NodeSettings>
-  readonly network: () => PeerNetwork | undefined
+  readonly isRemoving: (digest: Digest) => boolean
   readonly imports: () => readonly Entry[]
   readonly serverRules: ServerRules
   readonly hasServers: boolean
@@ -17,7 +17,7 @@ interface PolicySources {
 /** Returns a function whose result is the same object until a source changes. */
 export function currentPolicy({
   settings,
-  network,
+  isRemoving,
   imports,
   serverRules,
   hasServers,
@@ -33,7 +33,7 @@ export function currentPolicy({
       rules: followsServers ? serverRules.current : config.keep,
       awaitsRules: followsServers && !serverRules.isKnown,
       diskLimits: config.diskLimits,
-      ...imageTests(config, imports(), network),
+      isExcluded: exclusions(config, imports(), isRemoving),
     }
     known = { inputs, policy }
     return policy

@@ -7,18 +7,16 @@ import type { CatalogService } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { KeptImage } from '../../base/core/kept-image.ts'
-import type { BlobName } from '../../base/core/lookup.ts'
+import { type BlobName, isSameBlob } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
-import type { Clock } from '../../base/core/ports.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
-import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import { newest } from '../../mirror/tags/rules/builds.ts'
 import type { LastUse, PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { buildMark, type KeepCluster, type KeepNode, unkeptMark, userMark } from './plan/cluster.ts'
 import type { LocalBuild, LocalImages } from './plan/local-images.ts'
-import { expiryOf, type KeepPolicy } from './plan/policy.ts'
+import type { KeepPolicy } from './plan/policy.ts'
 import { rulesMark, type ServerRulesOptions } from './server-rules.ts'
 
 const maxIndexes = 4096
@@ -69,7 +67,7 @@ export function keepCluster(
   }
 }
 
-/** Whether a container has used a build within the period of `keepUsed`. */
+/** Whether a container has used a build within the period of `keepUsed`, or its copies have outlasted that. */
 export function isInUse(catalog: Pick<CatalogService, 'markValues'>, build: BlobName): boolean {
   return [buildMark(build), unkeptMark(build)].some(({ registry, repository, text }) =>
     catalog
@@ -82,14 +80,13 @@ export function isInUse(catalog: Pick<CatalogService, 'markValues'>, build: Blob
 }
 
 /**
- * Returns `UseRecords.hasRun`. A record ends after the period, even if other namespaces keep the image in use. The function
- * ignores a record whose last use is before its parameter `sinceMs`.
+ * Returns `UseRecords.hasRun`, which ignores a record whose last use is before `sinceMs`. A record lasts as long as the build's copies,
+ * or without any, until the build's period ends.
  * @param lastUseHereMs covers this node's users, for which the copies may have no capacity
  */
 export function userRecords(
   catalog: Pick<CatalogService, 'markValues'>,
   settings: () => AccessSettings,
-  clock: Clock,
   lastUseHereMs?: LastUse,
 ) {
   return (build: BlobName, userId?: string, sinceMs = 0): boolean => {
@@ -97,10 +94,9 @@ export function userRecords(
     if (keepUsed === undefined || outageAudience !== 'namespaces') return false
     const { registry, repository, text } = userMark(build, userId)
     const records = catalog.markValues(registry, repository)(text)
-    const isValid = (usedMs: number | undefined) =>
-      usedMs !== undefined && usedMs >= sinceMs && clock.wallMs() < expiryOf(keepUsed, usedMs)
-    if (records.some(({ value }) => isValid(value))) return true
-    return userId !== undefined && isValid(lastUseHereMs?.(build, userId))
+    if (records.some(({ value }) => value >= sinceMs)) return true
+    const usedMs = userId === undefined ? undefined : lastUseHereMs?.(build, userId)
+    return usedMs !== undefined && usedMs >= sinceMs && isInUse(catalog, build)
   }
 }
 
@@ -116,26 +112,23 @@ export function ruleServers({ catalog, membership }: PeerNetwork): ReturnType<Se
     .map((peerId) => ({ peerId, revision: announced.find((one) => one.peerId === peerId)?.value }))
 }
 
-/** The parts of the policy that follow from other settings and from the declared imports. */
-export function imageTests(
+/**
+ * Returns `KeepPolicy.isExcluded`. A declared import has its own copies.
+ * @param isRemoving whether this node has yet to apply the removal of an import, which a new copy could outlast
+ */
+export function exclusions(
   config: NodeConfig,
   imports: readonly Entry[],
-  network: () => Pick<PeerNetwork, 'imageAccess'> | undefined,
-): Pick<KeepPolicy, 'isExcluded' | 'isOpen'> {
+  isRemoving: (digest: Digest) => boolean,
+): KeepPolicy['isExcluded'] {
   const filter = offerFilter(config)
-  const declared = Map.groupBy(
-    imports.filter(isBuild).map(sourceOf),
-    (one) => `${one.registry}/${one.repository}`,
-  )
-  return {
-    isExcluded({ registry, repository, digest, tags, isImport }) {
-      // A build that a later import has replaced must not outlast the removal of that import either.
-      if (declared.get(`${registry}/${repository}`)?.some((one) => isImport || one.digest === digest))
-        return true
-      if (tags.length === 0) return filter.excludes(registry, repository)
-      return tags.every(({ tag }) => filter.excludes(registry, repository, tag))
-    },
-    isOpen: (image) => imageAccess(network()?.imageAccess.settings() ?? config.access, image).isOpen,
+  const declared = Map.groupBy(imports.filter(isBuild).map(sourceOf), ({ digest }) => digest)
+  return (image) => {
+    const { registry, repository, digest, tags, isImport } = image
+    if (declared.get(digest)?.some((one) => isSameBlob(one, image)) || (isImport && isRemoving(digest)))
+      return true
+    if (tags.length === 0) return filter.excludes(registry, repository)
+    return tags.every(({ tag }) => filter.excludes(registry, repository, tag))
   }
 }
 

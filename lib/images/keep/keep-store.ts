@@ -9,6 +9,7 @@ import { claimBlobs } from './completion.ts'
 import { CopyCheck } from './copy-check.ts'
 import { CopyWriter, type CopyWriterOptions } from './copy-writer.ts'
 import type { KeepCluster } from './plan/cluster.ts'
+import type { RegistryState } from './plan/policy.ts'
 
 export interface KeepStoreOptions
   extends Pick<CopyWriterOptions, 'config' | 'local' | 'priority' | 'isPulled' | 'isPrefetching'> {
@@ -53,9 +54,12 @@ export function keepStore(options: KeepStoreOptions) {
     writer,
     check,
     isPrivate,
-    /** An image without a registry has no outage to wait for. */
-    isRegistryUp: async (image: KeptImage) =>
-      (await registryClient.allHostsOf(image.registry))?.length === 0 ||
-      ['up', 'limited'].includes(await registryClient.checkOutage(nameOf(image), 'usual')),
+    async checkRegistry(image: KeptImage): Promise<RegistryState> {
+      // The operator may know of a fault that Starling's own request does not show.
+      if (network()?.tags.declarations.has(image.registry)) return 'down'
+      if ((await registryClient.allHostsOf(image.registry))?.length === 0) return 'none'
+      const state = await registryClient.checkOutage(nameOf(image), 'usual')
+      return state === 'up' || state === 'limited' ? 'up' : 'down'
+    },
   }
 }

@@ -12,7 +12,7 @@ import type { RequestReport } from '../../base/core/lookup.ts'
 import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
 import type { AdminActions } from '../../base/core/ops-view.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import type { ListPods } from '../../base/core/pods.ts'
+import type { ListPods, ReadNamespace } from '../../base/core/pods.ts'
 import type { Clock, Logger, Metrics, Service, Subscribable } from '../../base/core/ports.ts'
 import { withoutKept } from '../../base/core/store-view.ts'
 import { Poll } from '../../base/system/poll.ts'
@@ -39,13 +39,12 @@ import { nodesRepository } from './plan/cluster.ts'
 import { LocalImages } from './plan/local-images.ts'
 import { acceptsDownload, type KeepPolicy, resolutionMs, ruleFor } from './plan/policy.ts'
 import { PodUsers } from './pod-users.ts'
+import { PullWatch } from './pull-watch.ts'
 import { KeepReconciler } from './reconciler.ts'
 import { revisionOf, rulesMark, ServerRules } from './server-rules.ts'
 import type { KeepState } from './status.ts'
 
 const intervalMs = 2000
-/** A pull can fill the rest of a disk within a second. Unpacking continues after its last request. */
-const duringPull = { intervalMs: 100, forMs: 30_000 }
 /** No pull writes more than this between two ordinary ticks. */
 const maxBytesPerTick = 4 * 2 ** 30
 const lossesIntervalMs = 10_000
@@ -61,9 +60,12 @@ export interface KeptImagesOptions {
   readonly settings: Subscribable<NodeSettings>
   readonly network: () => PeerNetwork | undefined
   readonly imports: () => readonly Entry[]
+  /** See `exclusions`. */
+  readonly isRemoving: (digest: Digest) => boolean
   /** Undefined in a cluster without servers. */
   readonly role: 'server' | 'agent' | undefined
   readonly listPods?: ListPods | undefined
+  readonly readNamespace?: ReadNamespace | undefined
   readonly registryClient: RegistryClient
   readonly priority: PullPriority
   readonly uses: ImageUses
@@ -134,7 +136,6 @@ function keepOnNetwork(
   let watched: PeerNetwork | undefined
   let airGapRevision = 0
   let uses: UseSubscription | undefined
-  let pull: { untilMs?: number; stopWatch?: () => void } = {}
 
   async function request(
     peerId: PeerId,
@@ -154,7 +155,13 @@ function keepOnNetwork(
     clock,
   })
 
-  const policy = currentPolicy({ settings, network, imports, serverRules, hasServers: role !== undefined })
+  const policy = currentPolicy({
+    settings,
+    imports,
+    isRemoving: rest.isRemoving,
+    serverRules,
+    hasServers: role !== undefined,
+  })
 
   function cluster() {
     const current = network()
@@ -233,7 +240,13 @@ function keepOnNetwork(
     })
   })
 
-  const podUsers = listPods && new PodUsers(listPods, log)
+  const podUsers =
+    listPods &&
+    new PodUsers(listPods, log, {
+      clock,
+      stepMs: () => resolutionMs(policy()),
+      readNamespace: rest.readNamespace,
+    })
 
   async function onReport(report: UseReport): Promise<boolean> {
     const found =
@@ -257,26 +270,15 @@ function keepOnNetwork(
     }
   }
 
-  function watchPull(): void {
-    void check.run()
-    void (maskedPulls.isRunning ? reconciler.step() : reconciler.checkSpace())
-    pacePullWatch()
-  }
-
-  /** Repeats `watchPull` while a pull needs more than the ordinary ticks. */
-  function pacePullWatch(): void {
-    if (pull.untilMs === undefined) return
-    if (priority.isPulling()) pull.untilMs = clock.monotonicMs() + duringPull.forMs
-    const isOver = clock.monotonicMs() >= pull.untilMs
-    const isUrgent = check.hasWork || maskedPulls.isRunning || reconciler.headroomBytes < maxBytesPerTick
-    if (isUrgent && !isOver) pull.stopWatch ??= every(duringPull.intervalMs, watchPull)
-    else {
-      pull.stopWatch?.()
-      pull = isOver ? {} : { untilMs: pull.untilMs }
-    }
+  const pullWatch = new PullWatch({
+    clock,
+    isPulling: () => priority.isPulling(),
+    isUrgent: () => check.hasWork || maskedPulls.isRunning || reconciler.headroomBytes < maxBytesPerTick,
+    onTick: () =>
+      void Promise.all([check.run(), maskedPulls.isRunning ? reconciler.step() : reconciler.checkSpace()]),
     // The blobs of a failed pull must be masked again.
-    if (isOver) reconciler.schedule()
-  }
+    onEnd: () => reconciler.schedule(),
+  })
 
   function clusterChanged(repositories?: Changed): void {
     losses.clusterChanged(repositories)
@@ -306,8 +308,7 @@ function keepOnNetwork(
     requested(report: RequestReport): void {
       maskedPulls.requested(report)
       if (!check.requested(report)) return
-      pull.untilMs = clock.monotonicMs() + duringPull.forMs
-      pacePullWatch()
+      pullWatch.begin()
       void check.run()
     },
     async watchLosses(): Promise<void> {
@@ -344,7 +345,7 @@ function keepOnNetwork(
         losses.clusterChanged()
       }
       backlog.update()
-      pacePullWatch()
+      pullWatch.pace()
       if (watched !== undefined) void Promise.all([reconciler.step(), check.run()])
     },
     async shareRules(): Promise<void> {
@@ -356,7 +357,7 @@ function keepOnNetwork(
     },
     async stop(): Promise<void> {
       watchUses(false)
-      pull.stopWatch?.()
+      pullWatch.stop()
       check.stop()
       await Promise.all([reconciler.stop(), writer.close()])
     },

@@ -12,25 +12,18 @@ import {
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { TaskQueue } from '../../base/system/task-queue.ts'
 import { ClaimedError } from './completion.ts'
+import { Displacements } from './displacements.ts'
 import { Exposures } from './exposures.ts'
-import type { KeeperOptions } from './keeper-options.ts'
+import type { KeeperOptions, Planner } from './keeper-options.ts'
 import type { KeepResponse } from './plan/placement.ts'
-import { budgetsOf, lastTermsOf, marginMs, termsOf } from './plan/policy.ts'
+import { budgetsOf, lastTermsOf, lease, marginMs } from './plan/policy.ts'
 import { admit, distinctBytes, excess, isCritical, isDiskShort, type Space } from './plan/space.ts'
 import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
 import { KeepRefusals } from './refusals.ts'
-import { ReleaseConsent, type ReleaseOptions } from './releases.ts'
+import { ReleaseConsent } from './releases.ts'
 
 /** The limit for each queue. */
 const maxJobs = 32
-/** A last copy moves for this long after the last request for its space. */
-const displacementMs = 30_000
-
-interface Planner extends ReleaseOptions {
-  onChange(): void
-  /** The tags that a new copy may have now. */
-  tagsOf(image: KeptImage): readonly string[]
-}
 
 /** `isStranded`: the copy has tried to move, and no node has space for it. */
 type Planned = Standing & { readonly isStranded?: boolean }
@@ -44,10 +37,10 @@ interface Job extends SizedCopy {
 
 /** Adds, renews and releases this node's copies, within its budget and disk space. */
 export class Keeper {
-  /** These three are by `keptName`. */
+  /** These two are by `keptName`. */
   readonly #standings = new Map<string, Planned>()
-  readonly #displacedUntilMs = new Map<string, number>()
   #excess: ReadonlySet<string> = new Set()
+  readonly #displacements: Displacements
   readonly #consent: ReleaseConsent
   readonly #options: KeeperOptions
   readonly #planner: Planner
@@ -72,6 +65,7 @@ export class Keeper {
     const spare = () => spareBytes(this.#disk, this.#limits().critical)
     const isChanging = this.isChanging.bind(this)
     this.exposures = new Exposures(options, { refusals: this.#refusals, spareBytes: spare, isChanging })
+    this.#displacements = new Displacements(options, planner.registryOf)
     this.#consent = new ReleaseConsent(planner)
   }
 
@@ -82,8 +76,7 @@ export class Keeper {
 
   /** Whether this node needs the space of a copy, or cannot hide it. */
   isMoving(name: string): boolean {
-    const isDisplaced = this.#options.clock.monotonicMs() < (this.#displacedUntilMs.get(name) ?? -Infinity)
-    return isDisplaced || this.#excess.has(name) || this.exposures.has(name)
+    return this.#displacements.isMoving(name) || this.#excess.has(name) || this.exposures.has(name)
   }
 
   /** See `ReleaseConsent.promise`. */
@@ -102,7 +95,7 @@ export class Keeper {
 
   /** Call when a copy has left the store. Returns whether that was not this node's own doing. */
   noteGone(name: string): boolean {
-    for (const known of [this.#standings, this.#displacedUntilMs, this.exposures]) known.delete(name)
+    for (const known of [this.#standings, this.#displacements, this.exposures]) known.delete(name)
     if (this.#releasing.has(name)) return false
     this.#refusals.removed(name)
     return true
@@ -113,9 +106,14 @@ export class Keeper {
     const { local, policy, clock, blobsOf } = this.#options
     const name = keptName(image)
     const isTaken = () => this.#jobs.has(name) || local.copy(name) !== undefined
-    const terms = termsOf(policy(), image, clock.wallMs())
+    const terms = lastTermsOf(policy(), image)
     if (terms === undefined || this.#isStopped) return 'declined'
     if (isTaken()) return 'accepted'
+    if (terms.untilMs <= clock.wallMs()) {
+      const registry = this.#planner.registryOf(image)
+      if (registry === undefined) return 'busy'
+      if (registry === 'up') return 'declined'
+    }
     const refusal = this.#refusals.of(image)
     if (refusal !== undefined) return refusal
     if (this.#deciding >= maxJobs || this.#isBusy(!local.contentOf(image).isComplete)) return 'busy'
@@ -123,7 +121,8 @@ export class Keeper {
     try {
       const blobs = await blobsOf(image)
       if (blobs === undefined) return 'failed'
-      const copy = { ...mergeKept(image), reason: terms.reason, untilMs: terms.untilMs }
+      const untilMs = Math.floor(clock.wallMs()) + lease.durationMs
+      const copy = { ...mergeKept(image), reason: terms.reason, untilMs }
       return await this.#decide(async () =>
         isTaken() ? 'accepted' : this.#admit({ copy, blobs, ...standing }, mayDisplace),
       )
@@ -162,7 +161,7 @@ export class Keeper {
   }
 
   async #admit(added: SizedCopy, mayDisplace: boolean): Promise<KeepResponse> {
-    const { local, disk, clock } = this.#options
+    const { local, disk } = this.#options
     this.#disk = (await disk()) ?? this.#disk
     if (this.#budgetBytes(0)[added.copy.reason] === 0) return 'full'
     const arriving = [...this.#jobs].flatMap(([name, job]) => (local.copy(name) ? [] : job))
@@ -170,11 +169,11 @@ export class Keeper {
     for (;;) {
       const displaced = admit(added, holdings, space)
       if (displaced === undefined) return 'full'
+      if (this.#displacements.protect(displaced, holdings)) continue
       if (!mayDisplace && displaced.some(({ role }) => role !== 'surplus')) return 'crowded'
       if (displaced.some(({ copy }) => this.#jobs.has(keptName(copy)))) return 'busy'
-      if (!displaced.every((one) => this.#mayGo(one))) {
-        for (const { copy } of displaced)
-          this.#displacedUntilMs.set(keptName(copy), clock.monotonicMs() + displacementMs)
+      if (!displaced.every((one) => this.#mayGo(one) && this.#displacements.allows(one))) {
+        this.#displacements.move(displaced)
         this.#planner.onChange()
         return 'busy'
       }
@@ -285,14 +284,14 @@ export class Keeper {
    */
   checkSpace(revision: number): Promise<void> {
     return this.#decide(async () => {
-      const { policy, clock } = this.#options
+      const { policy } = this.#options
       const [disk, limits] = [this.#peak ?? (await this.#options.disk()), this.#limits()]
       // A failed measurement must not look like a budget of zero.
       if (disk === undefined && this.#disk !== undefined) return
       this.#disk = disk
       const isFull = spareBytes(disk, limits.write) === 0
       for (const { copy, controller, isDownload } of this.#jobs.values())
-        if (isDownload && (isFull || !lastTermsOf(policy(), copy, clock.wallMs()))) controller.abort()
+        if (isDownload && (isFull || !lastTermsOf(policy(), copy))) controller.abort()
       const isTight = disk !== undefined && spareBytes(disk, limits.release) === 0
       const level = isTight && [revision, Math.round((1000 * disk.freeBytes) / disk.sizeBytes)]
       const state = JSON.stringify([this.#budgetBytes(Infinity), level, this.#isUseKnown()])

@@ -7,37 +7,27 @@ import type { Problem } from '../../base/core/problems.ts'
 import { withoutKept } from '../../base/core/store-view.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 import { FailingTasks } from '../copies/failing-tasks.ts'
-import { Announcer, type AnnouncerOptions } from './announcer.ts'
-import { expiryCheck } from './expiry.ts'
+import { Announcer } from './announcer.ts'
 import { Keeper } from './keeper.ts'
-import type { KeeperOptions } from './keeper-options.ts'
+import type { KeepReconcilerOptions } from './keeper-options.ts'
 import type { KeepRequest } from './messages.ts'
-import { type KeepCluster, type KeepNode, reportersOf } from './plan/cluster.ts'
+import { type KeepCluster, reportersOf } from './plan/cluster.ts'
 import { type ImagePlan, type KeepFacts, planImage, shownTags } from './plan/image-plan.ts'
 import { changedInputs, recordInputs } from './plan/inputs.ts'
 import { isForeign, type MaskRule, maskRule, masksOf } from './plan/masks.ts'
 import { firstMemory, type ImageMemory } from './plan/memory.ts'
 import { contentFacts, type KeepResponse } from './plan/placement.ts'
 import { expiryOf, type KeepTerms, resolutionMs } from './plan/policy.ts'
+import { registryStates } from './registry-states.ts'
 import { type ImageRequests, KeepRequests } from './requests.ts'
 import { combine, holds, type Result } from './results.ts'
 import type { KeepState } from './status.ts'
-import { WantedImages, type WantedImagesOptions } from './wanted-images.ts'
+import { WantedImages } from './wanted-images.ts'
 
-/** A plan of all images notices expiry. */
+/** A plan of all images notices the end of a period or of an outage, and renews the leases. */
 const completeIntervalMs = 600_000
 /** The changes of a busy cluster may take this share of the time, but wait no longer than the limit. */
 const pace = { maxShare: 0.005, maxWaitMs: 10_000 }
-
-export interface KeepReconcilerOptions extends KeeperOptions, WantedImagesOptions, AnnouncerOptions {
-  /** Undefined while the store is unavailable, or the catalog cannot carry marks. */
-  readonly cluster: () => KeepCluster | undefined
-  /** False if the registry is down, or if that is unknown. */
-  readonly isRegistryUp: (image: KeptImage) => Promise<boolean>
-  readonly send: (node: KeepNode, request: Omit<KeepRequest, 'isPulling'>) => Promise<KeepResponse>
-  /** See `KeptStore.sweep`. */
-  readonly sweep: () => Promise<void>
-}
 
 interface Tracked extends ImageRequests {
   memory: ImageMemory
@@ -79,7 +69,7 @@ export class KeepReconciler {
   #pacedMs = -Infinity
   /** Undefined while the containers are unknown. */
   #running: ReadonlySet<Digest> | undefined
-  readonly #mayExpire: KeepFacts['mayExpire']
+  readonly #registryOf: KeepFacts['registryOf']
   #needsSweep = true
   #stepping: Promise<void> | undefined
   #checking: Promise<void> | undefined
@@ -90,9 +80,13 @@ export class KeepReconciler {
     this.wanted = new WantedImages(options)
     this.#announcer = new Announcer(options)
     this.#tasks = new FailingTasks(options)
-    this.#mayExpire = expiryCheck(options.isRegistryUp, options.clock, () => this.#planAt(-Infinity))
+    this.#registryOf = registryStates(options.checkRegistry, options.clock, () => {
+      this.#changes.add(undefined)
+      this.#planAt(-Infinity)
+    })
     this.#keeper = new Keeper(options, {
       cluster: options.cluster,
+      registryOf: this.#registryOf,
       confirm: (node, copy) =>
         options.send(node, { type: 'update', image: mergeKept(copy), isLeaving: true }),
       onChange: () => this.#planAt(-Infinity),
@@ -237,7 +231,8 @@ export class KeepReconciler {
       cluster,
       found,
       reporters: reportersOf(cluster),
-      mayExpire: (image) => this.#running !== undefined && this.#mayExpire(image),
+      registryOf: this.#registryOf,
+      isUseKnown: local.isUseKnown,
       masked: maskRule(local, this.#options),
       requests: new KeepRequests({
         send: (node, request) =>
@@ -324,8 +319,9 @@ export class KeepReconciler {
     else if (typeof change === 'string') found[change].push(name)
     else this.#keeper.update(change.copy, change.tags, masked)
     if (this.#keeper.exposures.has(name)) result.exposed = image
-    if (wanted !== undefined && plan.outdated.length > 0)
-      round.requests.report(tracked, wanted, plan.outdated)
+    // A copy's tags are not passed on, because another keeper may have dropped one on command.
+    if (plan.outdated.length > 0)
+      round.requests.report(tracked, mergeKept({ ...image, tags: wanted?.tags ?? [] }), plan.outdated)
     if (plan.isShort && terms !== undefined) {
       result.dueMs = Math.min(result.dueMs, this.#search(tracked, image, { ...plan, terms, cluster }, round))
       if (keepers.length < terms.copies)
@@ -333,10 +329,9 @@ export class KeepReconciler {
     }
     const isStranded = isMoving && tracked.search?.isExhausted === true
     if (copy !== undefined) this.#keeper.planned(name, { isStranded, ...plan.standing })
-    const isOverdue = terms !== undefined && terms.untilMs <= wallMs
     const isBusy = change !== undefined || isMoving || plan.outdated.length > 0
     if (blobs.some(({ digest }) => isForeign(local, digest))) result.reusable = image
-    if (!isOverdue && !isBusy) result.inputs = [...inputs]
+    if (!isBusy) result.inputs = [...inputs]
   }
 
   /** Returns the time of the search's next step. */

@@ -41,6 +41,8 @@ export function createCopiers(
   const kept = createKeptImages(
     complete(copying, {
       imports: () => clusterImports.reconciler.entries(),
+      isRemoving: (digest) => clusterImports.reconciler.isRemoving(digest),
+      readNamespace: options.readNamespace,
       role: parts.agent && options.role,
       prefetch,
       registryClient,

@@ -95,7 +95,7 @@ async function measure(ownCount: number) {
     save: async () => {},
     release: async () => {},
     isPrivate: () => false,
-    isRegistryUp: async () => true,
+    checkRegistry: async () => 'up',
     sweep: async () => {},
   })
   const images = own.flatMap(({ copy, name }) => [

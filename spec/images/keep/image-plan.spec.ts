@@ -18,7 +18,7 @@ describe('in an image layout, which has neither namespaces nor times', () => {
     lastUsedMs: 0,
     isImport: true,
     reason: 'rule',
-    untilMs: 35 * dayMs,
+    untilMs: 365 * dayMs,
   }
 
   it("a copy leaves the layout's own name alone, and takes the tag once that is gone", () => {
@@ -34,7 +34,8 @@ describe('in an image layout, which has neither namespaces nor times', () => {
         policy: simulated.policy,
         cluster,
         reporters: reportersOf(cluster),
-        mayExpire: () => true,
+        registryOf: () => 'up' as const,
+        isUseKnown: true,
         ...now,
       }
       return planImage(facts, node, firstMemory(copy, now, now)).change

@@ -9,7 +9,7 @@ import type { BlobName } from '../../../lib/base/core/lookup.ts'
 import type { Member } from '../../../lib/base/core/peer.ts'
 import {
   buildDescriber,
-  imageTests,
+  exclusions,
   keepCluster,
   ruleServers,
   userRecords,
@@ -57,33 +57,35 @@ describe('the record that a namespace has run a build', () => {
     keeper: marksOf({ ...app, users, lastUsedMs: 100 * hourMs }),
     outdated: marksOf({ ...app, users: [{ id: 'recent', lastUsedMs: 1 }] }),
   })
-  const recordsAt = (wallMs: number, changes = {}) =>
+  const recordsWith = (changes = {}, lastUseHereMs?: () => number) =>
     userRecords(
       { markValues },
       () => accessSettings(configWith({ ...settings, ...changes }), () => unknownHosts),
-      {
-        wallMs: () => wallMs,
-        monotonicMs: () => 0,
-      },
+      lastUseHereMs,
     )
 
-  it('expires after the period and the lag of its updates, although others still use the build', () => {
-    const validAt = (wallMs: number) => ['early', 'recent', undefined].map((id) => recordsAt(wallMs)(app, id))
-    assert.deepEqual(validAt(35 * hourMs - 1), [true, true, true])
-    assert.deepEqual(validAt(35 * hourMs), [false, true, true])
-    assert.deepEqual(validAt(44 * hourMs), [false, false, false])
+  it("of this node's own pods lasts while the build is in use, and is void like any other", () => {
+    const hasRun = recordsWith({}, () => hourMs)
+    assert.deepEqual(
+      [
+        hasRun(app, 'own', hourMs),
+        hasRun(app, 'own', hourMs + 1),
+        hasRun({ ...app, digest: otherDigest }, 'own'),
+      ],
+      [true, false, false],
+    )
+    assert.equal(hasRun(app, undefined, 11 * hourMs), false)
   })
 
   it('is void if its last use is before a given time', () => {
-    const since = (sinceMs: number) =>
-      ['early', 'recent'].map((id) => recordsAt(11 * hourMs)(app, id, sinceMs))
+    const since = (sinceMs: number) => ['early', 'recent'].map((id) => recordsWith()(app, id, sinceMs))
     assert.deepEqual(since(hourMs), [true, true])
     assert.deepEqual(since(hourMs + 1), [false, true])
     assert.deepEqual(since(10 * hourMs + 1), [false, false])
   })
 
   it('applies to no other namespace, registry, repository or build', () => {
-    const hasRun = recordsAt(hourMs)
+    const hasRun = recordsWith()
     const digest = app.digest.replace(/:.{8}/, ':00000000') as Digest
     assert.equal(hasRun(app, 'other'), false)
     for (const change of [{ registry: 'other.test' }, { repository: 'team/other' }, { digest }])
@@ -96,7 +98,7 @@ describe('the record that a namespace has run a build', () => {
       { public: undefined },
       { public: { duringOutage: true } },
     ])
-      assert.equal(recordsAt(hourMs, changes)(app, 'recent'), false)
+      assert.equal(recordsWith(changes)(app, 'recent'), false)
   })
 })
 
@@ -183,7 +185,8 @@ describe('the policy', () => {
     { name: 'r.test/imported:2', digest: fakeDigest('second'), ...build },
     { name: 'r.test/removed:1', revision: 1 },
   ]
-  const { isExcluded, isOpen } = imageTests(config, imports, () => undefined)
+  const removing = fakeDigest('removing')
+  const isExcluded = exclusions(config, imports, (digest) => digest === removing)
   const tagged = (...tags: string[]) => ({ tags: tags.map((tag) => ({ tag, atMs: 1 })) })
 
   for (const [title, fields, expected] of [
@@ -192,16 +195,14 @@ describe('the policy', () => {
     ['a build whose only tag is excluded', tagged('secret'), true],
     ['a build with one shared tag', tagged('secret', '1'), false],
     ['a declared import', { repository: 'imported' }, true],
-    ['a replaced import', { repository: 'imported', digest: otherDigest, isImport: true }, true],
+    ['a replaced import', { repository: 'imported', digest: otherDigest, isImport: true }, false],
+    ['an import whose removal is pending', { digest: removing, isImport: true }, true],
+    ['a pulled build with the digest of that import', { digest: removing }, false],
     ['a pulled build beside an import', { repository: 'imported', digest: otherDigest }, false],
     ['an import that is not declared', { repository: 'removed', isImport: true }, false],
   ] as const)
     it(`${expected ? 'excludes' : 'includes'} ${title}`, () =>
       assert.equal(isExcluded(keptCopy(fields)), expected))
-
-  it('distinguishes private repositories from open ones', () => {
-    assert.deepEqual([app, keptCopy({ repository: 'open' })].map(isOpen), [false, true])
-  })
 })
 
 describe('the view of the cluster', () => {

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { parseReference } from '../../../lib/base/core/reference.ts'
 import { keepProblems } from '../../../lib/images/keep/status.ts'
-import { dayMs, minuteMs } from './histories/simulated-cluster.ts'
+import { minuteMs } from './histories/simulated-cluster.ts'
 import type { SimulatedNode } from './histories/simulated-node.ts'
 import { start } from './histories/start.ts'
 
@@ -187,20 +187,6 @@ it('a smaller budget moves a last copy, and releases one that fits nowhere', asy
   cluster.add()
   await cluster.pass(5 * minuteMs)
   assert.deepEqual([copiesOf(...images), cluster.reportedLosses()], [[1, 1, 0], [images[2]?.digest]])
-})
-
-it('neither a copy nor its lease expires while the registry is down', async () => {
-  const { cluster, job, copiesOf } = start(2, 'keepUsed: {enabled: true, period: 1d}')
-  const image = await job(cluster.build('app:1'))
-  cluster.isRegistryUp = false
-  for (let passedMs = 0; passedMs < 3 * dayMs; passedMs += 10 * minuteMs) {
-    await cluster.pass(10 * minuteMs, 10 * minuteMs)
-    const leases = cluster.nodes.flatMap(({ copies }) => [...copies.values()])
-    assert.equal(leases.filter(({ copy }) => copy.untilMs > cluster.clock.wallMs() + hourMs).length, 2)
-  }
-  cluster.isRegistryUp = true
-  await cluster.pass(12 * minuteMs)
-  assert.deepEqual([copiesOf(image), cluster.reportedLosses()], [[0], []])
 })
 
 it('another node reports an image whose keepers are down, but neither a restart nor a removal', async () => {

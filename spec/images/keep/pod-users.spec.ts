@@ -4,6 +4,8 @@ import { type PodFacts, userIdOf } from '../../../lib/base/core/pods.ts'
 import { PodUsers } from '../../../lib/images/keep/pod-users.ts'
 import { recordingLog } from '../../support/fake-cluster.ts'
 
+const timing = { clock: { wallMs: () => 1, monotonicMs: () => 0 }, stepMs: () => 1000 }
+
 const podOf = (namespace: string, name = 'r.test/app'): PodFacts => ({
   name: 'pod',
   pullErrors: [],
@@ -23,7 +25,7 @@ const useBy = (namespace: string | undefined, image = 'build') => ({
 
 it('attributes each use of one image to its own pod, and none to a container outside a pod', async () => {
   const pods = [podOf('shop'), podOf('bank')]
-  const users = new PodUsers(async () => pods, recordingLog())
+  const users = new PodUsers(async () => pods, recordingLog(), timing)
   const { uses, isComplete } = await users.identify(
     [undefined, 'gone', 'shop', 'bank'].map((one) => useBy(one)),
   )
@@ -36,7 +38,7 @@ it('attributes each use of one image to its own pod, and none to a container out
 
 it("does not attribute a running build to the repository of a pod's patched image", async () => {
   let pod = podOf('shop')
-  const users = new PodUsers(async () => [pod], recordingLog())
+  const users = new PodUsers(async () => [pod], recordingLog(), timing)
   const repositoriesOf = async (image: string) =>
     (await users.identify([useBy('shop', image)])).uses[0]?.user?.repositories
   await repositoriesOf('build')

@@ -27,7 +27,6 @@ describe('the terms of a copy', () => {
     diskLimits: diskLimits(),
     awaitsRules: false,
     isExcluded: () => false,
-    isOpen: () => false,
   }
 
   it('end after the period and the lag of its updates', () => {
@@ -47,7 +46,7 @@ describe('the terms of a copy', () => {
       reason: 'rule',
       copies: 4,
       crossZones: true,
-      untilMs: (35 * 24 + 1) * hourMs,
+      untilMs: Infinity,
     })
   })
 
@@ -56,8 +55,7 @@ describe('the terms of a copy', () => {
     ['an image in keepUsed.exclude', { repository: 'scratch/app' }, {}, undefined],
     ['a used image without keepUsed', {}, { used: undefined }, undefined],
     ["a rule's image that is not shared", { repository: 'base' }, { isExcluded: () => true }, undefined],
-    ['an import in a private repository', { isImport: true }, {}, undefined],
-    ['an import in an open repository', { isImport: true }, { isOpen: () => true }, 'use'],
+    ['an import', { isImport: true }, {}, 'use'],
   ] as const)
     it(`${reason ? 'cover' : 'do not cover'} ${title}`, () =>
       assert.equal(termsOf({ ...policy, ...changes }, keptCopy(fields), hourMs)?.reason, reason))

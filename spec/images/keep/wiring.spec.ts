@@ -62,16 +62,23 @@ for (const [title, keys, zone, expected] of [
 const storeWith = (parts: object) =>
   keepStore({ ...ports, config: () => configWith({}), ...parts } as unknown as KeepStoreOptions)
 
-it('only a registry that responds, or has no hosts, counts as up', async () => {
-  for (const [hosts, state, expected] of [
-    [['host'], 'up', true],
-    [['host'], 'down', false],
-    [['host'], 'obstructed', false],
-    [undefined, 'down', false],
-    [[], 'down', true],
+it('only a registry that responds, and is not declared down, counts as up', async () => {
+  for (const [hosts, state, isDeclared, expected] of [
+    [['host'], 'up', false, 'up'],
+    [['host'], 'limited', false, 'up'],
+    [['host'], 'up', true, 'down'],
+    [['host'], 'down', false, 'down'],
+    [['host'], 'obstructed', false, 'down'],
+    [undefined, 'down', false, 'down'],
+    [[], 'down', false, 'none'],
   ] as const) {
     const registryClient = { allHostsOf: async () => hosts, checkOutage: async () => state }
-    assert.equal(await storeWith({ registryClient }).isRegistryUp(image), expected, `${hosts} ${state}`)
+    const network = () => ({ tags: { declarations: { has: () => isDeclared } } })
+    assert.equal(
+      await storeWith({ registryClient, network }).checkRegistry(image),
+      expected,
+      `${hosts} ${state}`,
+    )
   }
 })
 

@@ -18,11 +18,9 @@ for (const [title, steps] of Object.entries({ ...podSamples, ...recoverySamples 
 for (const [title, steps] of Object.entries({ ...samples, ...tagSamples, ...failureSamples }))
   test(`a cluster keeps the contract ${title}`, () => assertRules({ seed: 0, steps, checksPerStep: 3 }))
 
-// The oracle expects copies of every image that has run, but `keepUsed` skips archives.
 for (const [title, steps] of Object.entries({ ...samples, ...tagSamples }))
-  if (!steps.some(({ type }) => type === 'load'))
-    test(`a cluster with containers keeps the contract ${title}`, () =>
-      assertRules({ seed: 0, steps, checksPerStep: 1, runsContainers: true }))
+  test(`a cluster with containers keeps the contract ${title}`, () =>
+    assertRules({ seed: 0, steps, checksPerStep: 1, runsContainers: true }))
 
 for (const [title, steps] of Object.entries(outageSamples))
   test(`a cluster without a second entry in hosts.toml keeps the contract ${title}`, () =>

@@ -6,11 +6,14 @@ import { PodUsers } from '../../../lib/images/keep/pod-users.ts'
 import { recordingLog } from '../../support/fake-cluster.ts'
 import { digest, held, idOf, listing, pod } from './namespace-decisions.ts'
 
+const timing = { clock: { wallMs: () => 1, monotonicMs: () => 0 }, stepMs: () => 1000 }
+
 it('identifies a pod once the API server responds, but no other pod of the same name', async () => {
   let pods: object[] | undefined
   const users = new PodUsers(
     listing(() => pods),
     recordingLog(),
+    timing,
   )
   const uses = ['uid-shop', 'deleted'].map((uid) => ({
     namespace: 'k8s.io',
@@ -71,6 +74,7 @@ it("pods of one name that run one image keep their own namespaces' identities", 
   const users = new PodUsers(
     listing(() => namespaces.map((namespace) => pod(namespace))),
     recordingLog(),
+    timing,
   )
   const { uses } = await users.identify(
     namespaces.map((namespace) => ({

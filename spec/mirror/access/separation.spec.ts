@@ -173,5 +173,5 @@ separates("a user's record of a build", [...ofTag, 'digest'], ({ node, peer }) =
       outageAudience: 'namespaces',
       keepUsed: configWith({ keepUsed: { enabled: true } }).keepUsed,
     }) as AccessSettings
-  return [(name) => userRecords(peer.catalog, settings, peer.clock)(name, name.reference)]
+  return [(name) => userRecords(peer.catalog, settings)(name, name.reference)]
 })

@@ -1,6 +1,6 @@
 /**
- * Kept copies in a namespace of their own. Only an expiring lease holds a copy's layers, so containerd deletes them by itself if
- * Starling is gone. The names expire too from containerd 2.0. Before that, they stay with one manifest each.
+ * Kept copies in a namespace of their own. Only an expiring lease holds a copy's layers, so containerd deletes them by itself a year
+ * after Starling is gone. The names expire too from containerd 2.0. Before that, they stay with one manifest each.
  */
 
 import type { Digest } from '../../../base/core/digest.ts'

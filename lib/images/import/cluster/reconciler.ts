@@ -173,6 +173,11 @@ export class ImportReconciler {
     await this.#save()
   }
 
+  /** Whether this node has yet to apply the removal of a build. */
+  isRemoving(digest: Digest): boolean {
+    return this.#removing.values().some((digests) => digests.includes(digest))
+  }
+
   /** The removals that this node has yet to apply, with the error of the last attempt. */
   removals(): { name: string; failure: string | undefined }[] {
     return [...this.#removing.keys()].map((name) => ({

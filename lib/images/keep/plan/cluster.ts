@@ -92,13 +92,9 @@ export function marksOf(copy: KeptImage): CatalogMark[] {
   return [...recordMarks(copy), ...marks.map((one) => ({ ...one, value: copy.lastUsedMs }))]
 }
 
-/** The marks of an image in use that no node keeps. Each change reaches every node, so the last uses are rounded down to `stepMs`. */
-export function unkeptMarks(image: KeptImage, stepMs: number): CatalogMark[] {
-  const users = image.users?.map(({ id, lastUsedMs }) => ({
-    id,
-    lastUsedMs: lastUsedMs - (lastUsedMs % stepMs),
-  }))
-  return [unkeptMark(image), ...(users ? recordMarks({ ...image, users }) : [])]
+/** The marks of an image in use that no node keeps. */
+export function unkeptMarks(image: KeptImage): CatalogMark[] {
+  return [unkeptMark(image), ...(image.users ? recordMarks(image) : [])]
 }
 
 /**

@@ -16,11 +16,16 @@ import {
 } from './cluster.ts'
 import { type ImageMemory, nextMemory, restartMs } from './memory.ts'
 import { keeperOrder } from './placement.ts'
-import { type KeepPolicy, type KeepTerms, lastTermsOf, marginMs, resolutionMs, termsOf } from './policy.ts'
+import {
+  type KeepPolicy,
+  type KeepTerms,
+  lastTermsOf,
+  lease,
+  marginMs,
+  type RegistryState,
+  resolutionMs,
+} from './policy.ts'
 import type { Standing } from './value.ts'
-
-/** A lease that is about to end gets at least this much time, even with a short period. */
-const minExtensionMs = 60_000
 
 export interface KeptImageFacts {
   /** The merge of `copy`, `wanted` and the requests of peers. */
@@ -47,8 +52,10 @@ export interface KeepFacts {
   readonly policy: KeepPolicy
   readonly cluster: KeepCluster
   readonly reporters: ReturnType<typeof reportersOf>
-  /** False while the image's registry is down, or while that is unknown. */
-  readonly mayExpire: (image: KeptImage) => boolean
+  /** Undefined while it is being checked. */
+  readonly registryOf: (image: KeptImage) => RegistryState | undefined
+  /** False while this node cannot list its containers. */
+  readonly isUseKnown: boolean
   readonly nowMs: number
   readonly wallMs: number
 }
@@ -68,7 +75,7 @@ export interface ImagePlan {
     | undefined
   /** The image lacks a copy, and this node has to find its keeper. */
   readonly isShort: boolean
-  /** The keepers that lack this node's last use or tags. */
+  /** The keepers that lack this node's last use or tags, or a user that it knows. */
   readonly outdated: readonly KeepNode[]
 }
 
@@ -77,7 +84,7 @@ export const shownTags = (image: KeptImage, cluster: KeepCluster): string[] =>
 
 export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageMemory): ImagePlan {
   const { image, held, wanted } = facts
-  const { policy, cluster, nowMs, wallMs } = node
+  const { cluster, nowMs } = node
   const { self } = cluster
   const peers = cluster.marked(copyMark(image)).filter((one) => one.node.peerId !== self.peerId)
   const others = [...new Set(peers.map((one) => one.node))]
@@ -91,27 +98,20 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageM
   const memory = nextMemory(before, seen, nowMs)
   const isRunning = facts.runsHere === true || runners.length > 0
   const mayRun = isRunning || nowMs < memory.mayRunUntilMs || seen.runners.length > 0
-  const current = termsOf(policy, image, wallMs)
-  const overdue =
-    current === undefined && held?.copy.reason === 'use' ? lastTermsOf(policy, image, wallMs) : undefined
-  const isProlonged = overdue !== undefined && (mayRun || !node.mayExpire(image))
-  const terms = isProlonged ? overdue : current
+  const { terms, isMaintained } = termsFor(facts, node, keepers.length, mayRun)
   const precedingCopies = held?.isIntact ? keepers.indexOf(self) : keepers.length
   const isSurplus = terms !== undefined && precedingCopies >= terms.copies
   const role = isSurplus ? 'surplus' : others.length > 0 ? 'second' : 'last'
   const standing = { role, isRunning: mayRun, isUnsure: nowMs < memory.absentUntilMs } as const
   const common = { terms, keepers, standing, isRunning }
-  if (terms === undefined) {
-    const mayHaveRule = policy.awaitsRules && held?.copy.reason === 'rule' && held.copy.untilMs > wallMs
-    const change = held === undefined || mayHaveRule ? undefined : 'release'
-    return { ...common, memory, change, isShort: false, outdated: [] }
-  }
+  if (terms === undefined)
+    return { ...common, memory, change: held && 'release', isShort: false, outdated: [] }
   const releaseAtMs =
     held && isSurplus
       ? Math.min(before.releaseAtMs, nowMs + (held.isIntact ? absenceMs : restartMs))
       : Infinity
   const isResponsible = keepers.length === 0 || keepers[0] === self
-  const lacksCopy = keepers.length < terms.copies && current !== undefined
+  const lacksCopy = keepers.length < terms.copies && isMaintained
   return {
     ...common,
     memory: { ...memory, releaseAtMs },
@@ -125,12 +125,24 @@ export function planImage(facts: KeptImageFacts, node: KeepFacts, before: ImageM
         cluster.marked(tagMark(image, tag)).find((one) => one.node.peerId === keeper.peerId)?.value
       const userTime = (id: string) =>
         cluster.marked(userMark(image, id)).find((one) => one.node.peerId === keeper.peerId)?.value
-      return wanted !== undefined &&
-        (hasNews(wanted, value, tagTime, node) || hasNewUser(wanted, userTime, policy))
-        ? keeper
-        : []
+      return (wanted && hasNews(wanted, value, tagTime, node)) || hasNewUser(image, userTime) ? keeper : []
     }),
   }
+}
+
+/** A copy outlasts its period until its registry works. If `isMaintained`, a missing copy is replaced. */
+function termsFor({ image, held }: KeptImageFacts, node: KeepFacts, keepers: number, mayRun: boolean) {
+  const { policy } = node
+  if (policy.awaitsRules && held?.copy.reason === 'rule' && !policy.isExcluded(image)) {
+    const terms: KeepTerms = { reason: 'rule', copies: keepers + 1, crossZones: true, untilMs: Infinity }
+    return { terms, isMaintained: false }
+  }
+  const terms = lastTermsOf(policy, image)
+  if (terms === undefined || terms.untilMs > node.wallMs) return { terms, isMaintained: true }
+  if (held === undefined) return { terms: undefined, isMaintained: false }
+  const registry = node.registryOf(image)
+  const hasEnded = registry === 'up' && node.isUseKnown && !mayRun
+  return { terms: hasEnded ? undefined : terms, isMaintained: registry !== undefined && registry !== 'up' }
 }
 
 /** A node that cannot list its containers may be running any recently used image that it has. */
@@ -138,14 +150,6 @@ function unreportedUsers(image: KeptImage, { policy, cluster, reporters, wallMs 
   const { peers, areAll } = reporters(image.registry)
   if (areAll || image.lastUsedMs + marginMs(policy) < wallMs) return []
   return cluster.holders(image, [manifestOf(image)]).filter((peerId) => !peers.has(peerId))
-}
-
-/** The store must not end a copy before this node has checked its registry, so the lease always has some time left. */
-function leaseEnd(copy: KeptCopy, { untilMs }: KeepTerms, { policy, wallMs }: KeepFacts): number {
-  const extensionMs = Math.max(minExtensionMs, 4 * resolutionMs(policy))
-  const isFarOff = (endMs: number) => endMs - wallMs > extensionMs / 2
-  if (isFarOff(untilMs)) return untilMs
-  return isFarOff(copy.untilMs) ? copy.untilMs : wallMs + extensionMs
 }
 
 /** Every pull can raise the time of a tag, so that counts only while another build competes for the tag. */
@@ -169,12 +173,9 @@ function hasNews(
   })
 }
 
-function hasNewUser(
-  { users = [] }: KeptImage,
-  userTime: (id: string) => number | undefined,
-  policy: KeepPolicy,
-): boolean {
-  return users.some(({ id, lastUsedMs }) => lastUsedMs >= (userTime(id) ?? -Infinity) + resolutionMs(policy))
+/** `PodUsers` limits how often a user's time changes. Any change may be the first use by a later namespace of the same name. */
+function hasNewUser({ users = [] }: KeptImage, userTime: (id: string) => number | undefined): boolean {
+  return users.some(({ id, lastUsedMs }) => lastUsedMs > (userTime(id) ?? -Infinity))
 }
 
 function updateOf({ image, held }: KeptImageFacts, terms: KeepTerms, node: KeepFacts): ImagePlan['change'] {
@@ -182,14 +183,14 @@ function updateOf({ image, held }: KeptImageFacts, terms: KeepTerms, node: KeepF
   const { copy } = held
   if (!held.isIntact || held.masks !== copy.masks) return { copy, tags: held.tags }
   const { reason } = terms
-  const untilMs = leaseEnd(copy, terms, node)
+  const untilMs = node.wallMs + lease.durationMs
   const tags = shownTags(image, node.cluster).filter((tag) => !held.taken.includes(tag))
   const tagTime = (tag: string) => copy.tags.find((one) => one.tag === tag)?.atMs
   const isDue =
     reason !== copy.reason ||
-    Math.abs(untilMs - copy.untilMs) >= resolutionMs(reason === 'use' ? node.policy : { used: undefined }) ||
+    untilMs - copy.untilMs >= lease.renewalMs ||
     hasNews(image, copy.lastUsedMs, tagTime, node) ||
-    hasNewUser(image, (id) => copy.users?.find((one) => one.id === id)?.lastUsedMs, node.policy) ||
+    hasNewUser(image, (id) => copy.users?.find((one) => one.id === id)?.lastUsedMs) ||
     !isDeepStrictEqual(tags, held.tags)
   return isDue ? { copy: { ...mergeKept(image), reason, untilMs }, tags } : undefined
 }

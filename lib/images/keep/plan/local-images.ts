@@ -208,10 +208,14 @@ export class LocalImages {
       for (const build of this.#buildsOf(digest, images, latestMs)) this.onFirstUse?.(build)
   }
 
-  #addUser(target: Digest, { user, lastUsedMs }: ImageUse, present: ReadonlySet<string>): void {
+  #addUser(
+    target: Digest,
+    { user, lastUsedMs, userMs = lastUsedMs }: ImageUse,
+    present: ReadonlySet<string>,
+  ): void {
     if (user === undefined) return
     const byName = this.#users.get(target) ?? new Map<string, Pick<KeptImage, 'users'>>()
-    const added = { id: user.id, lastUsedMs: Math.floor(lastUsedMs) }
+    const added = { id: user.id, lastUsedMs: Math.floor(userMs) }
     for (const name of user.repositories) {
       const { users = [] } = byName.get(name) ?? {}
       byName.delete(name)

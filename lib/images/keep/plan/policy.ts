@@ -5,9 +5,13 @@ import type { DiskLimits } from '../../../base/core/disk-space.ts'
 import type { KeepReason, KeptImage } from '../../../base/core/kept-image.ts'
 import { isUnderPrefix } from '../../../base/core/prefixes.ts'
 
-/** A rule's copy expires this long after a node has last seen the rule. */
-const ruleLeaseMs = 35 * 86_400_000
 const maxResolutionMs = 6 * 3_600_000
+
+/** The lease of a copy is the last resort for a node from which Starling is gone. Each rewrite renews it. */
+export const lease = { durationMs: 365 * 86_400_000, renewalMs: 30 * 86_400_000 }
+
+/** `none`: containerd has no host for the registry. `down` also covers a registry that Starling cannot reach. */
+export type RegistryState = 'up' | 'down' | 'none'
 
 export interface KeepPolicy {
   readonly used: KeepUsedConfig | undefined
@@ -17,14 +21,13 @@ export interface KeepPolicy {
   readonly awaitsRules: boolean
   /** Whether the image must not be shared, or has the copies of a declared import. */
   isExcluded(image: KeptImage): boolean
-  /** Whether any pod may pull every image of that repository. */
-  isOpen(image: KeptImage): boolean
 }
 
 export interface KeepTerms {
   readonly reason: KeepReason
   readonly copies: number
   readonly crossZones: boolean
+  /** The end of the period. A rule has none. */
   readonly untilMs: number
 }
 
@@ -36,7 +39,7 @@ export function resolutionMs({ used }: Pick<KeepPolicy, 'used'>): number {
 /** Two last uses within this time may both stand for an image that is running now. */
 export const marginMs = (policy: Pick<KeepPolicy, 'used'>) => 3 * resolutionMs(policy)
 
-/** When a use stops counting, for the copy and for the record of its user. */
+/** The end of the period that follows a use. */
 export function expiryOf(used: KeepUsedConfig, lastUsedMs: number): number {
   return Math.ceil(lastUsedMs + used.periodMs + 2 * resolutionMs({ used }))
 }
@@ -57,23 +60,33 @@ export function ruleFor({ rules }: KeepPolicy, name: Pick<KeptImage, 'registry' 
 
 /** Returns undefined if the image needs no copy. */
 export function termsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): KeepTerms | undefined {
-  const terms = lastTermsOf(policy, image, wallMs)
+  const terms = lastTermsOf(policy, image)
   return terms !== undefined && terms.untilMs > wallMs ? terms : undefined
 }
 
 /** Like `termsOf`, but also returns terms whose period has ended. */
-export function lastTermsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): KeepTerms | undefined {
+export function lastTermsOf(policy: KeepPolicy, image: KeptImage): KeepTerms | undefined {
   if (policy.isExcluded(image)) return undefined
   const { used } = policy
   const rule = ruleFor(policy, image)
-  if (rule !== undefined)
-    return { reason: 'rule', copies: rule.copies, crossZones: true, untilMs: wallMs + ruleLeaseMs }
+  if (rule !== undefined) return { reason: 'rule', copies: rule.copies, crossZones: true, untilMs: Infinity }
   if (used === undefined || isUnderPrefix(used.exclude, image.registry, image.repository)) return undefined
-  // Only its import opens such an image, and use must not prolong that.
-  if (image.isImport && !policy.isOpen(image)) return undefined
   const untilMs = expiryOf(used, image.lastUsedMs)
   if (image.lastUsedMs === 0) return undefined
   return { reason: 'use', copies: used.copies, crossZones: used.crossZones, untilMs }
+}
+
+/**
+ * Whether a more valuable image may take the space of the cluster's last copy. A working registry can restore the image. An image that
+ * may have no registry at all makes way after its period, or such images would fill the budget for ever.
+ */
+export function isDisplaceable(
+  policy: KeepPolicy,
+  image: KeptImage,
+  registry: RegistryState,
+  wallMs: number,
+): boolean {
+  return registry === 'up' || ((image.isImport || registry === 'none') && !termsOf(policy, image, wallMs))
 }
 
 /**

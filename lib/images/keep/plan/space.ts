@@ -134,7 +134,8 @@ export function admit(
   const maxLastingBytes = Math.max(ledger.lasting.bytes, ledger.limitBytes('admit', 'collected'))
   const maxExclusiveBytes = Math.max(ledger.exclusive.bytes, ledger.limitBytes('write', 'now'))
   const lesser = lesserThan(added, space.isUseKnown ? holdings : [], space.marginMs).filter(
-    ({ role, isUnsure, isPulled }) => role !== 'last' || !(isPulled || isUnsure || added.isUnsure),
+    ({ role, isUnsure, isPulled, isIrreplaceable }) =>
+      role !== 'last' || !(isIrreplaceable || isPulled || isUnsure || added.isUnsure),
   )
   ledger.add(added, 1)
   const displaced = ledger.shrink(

@@ -18,6 +18,8 @@ export interface SizedCopy extends Standing {
   readonly blobs: readonly StoredBlob[]
   /** See `MaskFacts.isPulled`. */
   readonly isPulled?: boolean
+  /** A last copy for which `isDisplaceable` is false. */
+  readonly isIrreplaceable?: boolean
 }
 
 /** Applies until a copy's first plan. */

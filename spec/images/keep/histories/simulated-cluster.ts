@@ -19,7 +19,6 @@ export function policyOf(yaml: string): KeepPolicy {
     diskLimits,
     awaitsRules: false,
     isExcluded: () => false,
-    isOpen: () => false,
   }
 }
 
@@ -129,6 +128,7 @@ export class SimulatedCluster {
   async pass(durationMs: number, stepMs = 2000): Promise<void> {
     for (let passedMs = 0; passedMs < durationMs; passedMs += stepMs) {
       this.#nowMs += stepMs
+      for (const node of this.nodes) node.expireLeases()
       const live = this.live()
       if (this.hasChanged && !this.isGossipStalled) {
         this.hasChanged = false

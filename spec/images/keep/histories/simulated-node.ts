@@ -3,7 +3,13 @@ import type { CatalogMark } from '../../../../lib/base/core/cluster.ts'
 import type { StoreBlob, StoreImage } from '../../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { kubeletDiskPercent } from '../../../../lib/base/core/disk-space.ts'
-import { type KeptCopy, keptName, keptNamespace, tagNameOf } from '../../../../lib/base/core/kept-image.ts'
+import {
+  type ImageUse,
+  type KeptCopy,
+  keptName,
+  keptNamespace,
+  tagNameOf,
+} from '../../../../lib/base/core/kept-image.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
 import { parseReference } from '../../../../lib/base/core/reference.ts'
 import { keptStoreImage, StoreView } from '../../../../lib/base/core/store-view.ts'
@@ -26,6 +32,8 @@ export interface SimulatedImage {
   readonly name: string
   readonly digest: Digest
   readonly blobs: readonly StoreBlob[]
+  /** It comes from an archive. */
+  readonly isImport?: boolean
 }
 
 /** The parts of `SimulatedCluster` that its nodes use. */
@@ -59,6 +67,8 @@ export class SimulatedNode {
   readonly copies = new Map<string, { copy: KeptCopy; tags: readonly string[] }>()
   /** The start of each running image's container. */
   readonly running = new Map<Digest, number>()
+  /** The further containers, which belong to pods. */
+  podUses: readonly ImageUse[] = []
   /** The layers that the images of `names` lack. */
   readonly discarded = new Set<Digest>()
   /** Logs, volumes and the operating system. */
@@ -140,16 +150,20 @@ export class SimulatedNode {
     }
     const lastUsedMs = this.#cluster.clock.wallMs()
     const current = [...this.running].map(([image, sinceMs]) => ({ namespace, image, sinceMs, lastUsedMs }))
-    this.reconciler?.used({ current, started: [], collected: { namespace, pinned: [] } })
+    this.reconciler?.used({
+      current: [...current, ...this.podUses],
+      started: [],
+      collected: { namespace, pinned: [] },
+    })
   }
 
-  pull({ name, digest: target }: SimulatedImage): void {
+  pull({ name, digest: target, isImport }: SimulatedImage): void {
     for (const one of [name, name.replace(/:\w+$/, `@${target}`)])
       this.names.set(one, {
         namespace,
         name: one,
         target,
-        pulled: true,
+        ...(isImport ? { imported: true } : { pulled: true }),
         updatedMs: this.#cluster.clock.wallMs(),
       })
     this.storeChanged()
@@ -174,6 +188,13 @@ export class SimulatedNode {
     )
     for (const { name } of unused) this.names.delete(name)
     if (unused.length > 0) this.storeChanged()
+  }
+
+  /** Containerd deletes a copy whose lease has ended, with or without Starling. */
+  expireLeases(): void {
+    const ended = [...this.copies].filter(([, { copy }]) => copy.untilMs <= this.#cluster.clock.wallMs())
+    for (const [name] of ended) this.copies.delete(name)
+    if (ended.length > 0) this.storeChanged()
   }
 
   /** The kubelet collects images above its threshold, and evicts pods if that is not enough. */
@@ -232,7 +253,7 @@ export class SimulatedNode {
       this.reconciler = new KeepReconciler({
         onLoss: (copy, cause) => losses.released(copy, cause),
         isPrivate: () => cluster.isPrivate,
-        isRegistryUp: async () => cluster.isRegistryUp,
+        checkRegistry: async () => (cluster.isRegistryUp ? 'up' : 'down'),
         announceUse: (marks) => {
           cluster.hasChanged ||= JSON.stringify(marks) !== JSON.stringify(this.useMarks)
           this.useMarks = marks

@@ -2,7 +2,7 @@ import type { ImageView } from '../../../../../lib/base/core/ops-view.ts'
 import type { Rng } from '../../../../../lib/base/core/ports.ts'
 import { seededRng } from '../../../../sim/random.ts'
 import { unsettled } from '../settling.ts'
-import { Facts, isLoaded, type Outcome } from './facts.ts'
+import { Facts, type Outcome } from './facts.ts'
 import { HistoryImages } from './images.ts'
 import type { Observed, Violation } from './oracle.ts'
 import { Pulls } from './pulls.ts'
@@ -194,8 +194,8 @@ class ContractHistory {
     const closed = repositories
       .flatMap((repository) => Array.from({ length: buildCount }, (_, build) => ({ repository, build })))
       .filter((build) => facts.audience !== 'all' && !facts.standings(build).includes('public'))
-    // An import maintains its own copies, and an archive's build gets none unless its whole repository is public.
-    const needsCopies = (build: Build) => !facts.isImported(build) && !isLoaded(build.build)
+    // An import maintains its own copies.
+    const needsCopies = (build: Build) => !facts.isImported(build)
     const isKept = (build: Build) =>
       rowsOf(listings[0] ?? [], build).some(({ kept }) => (kept?.by.length ?? 0) >= 2)
     const forEach = (all: readonly Build[], claim: string, holds: (build: Build) => boolean) =>

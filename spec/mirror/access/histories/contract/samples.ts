@@ -281,7 +281,7 @@ export const userSamples: Readonly<Record<string, readonly Step[]>> = {
     recover,
     podOf('shop', shop, 0),
     registry('failing'),
-    podOf('shop', shop, 0),
+    podOf('shop', shop, 1),
   ],
   'a pod whose Secret is missing needs a declared outage': [
     ...runsShop,
