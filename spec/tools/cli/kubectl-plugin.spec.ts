@@ -1,11 +1,16 @@
+// The plugin as its users see it, with a fake kubectl and fake pods. spec/wiring/plugin.gate.spec.ts has real nodes.
+
 import assert from 'node:assert/strict'
-import { copyFile, writeFile } from 'node:fs/promises'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
+import { ignoreErrors } from '../../../lib/base/core/errors.ts'
 import { version } from '../../../lib/base/system/version.ts'
-import { pluginParsers } from '../../../scripts/plugin-help.ts'
-import { fakeKubectl, pluginFile } from '../../support/fake-kubectl.ts'
-import { runToEnd } from '../../support/processes.ts'
+import { eventually } from '../../support/eventually.ts'
+import { type FakeFacts, fakeKubectl, pluginFile } from '../../support/fake-kubectl.ts'
+import { startOwned } from '../../support/processes.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 async function withPod(test: TestContext, starling: string) {
@@ -16,34 +21,21 @@ async function withPod(test: TestContext, starling: string) {
   return kubectl
 }
 
-/**
- * Runs a copy of the script, without the clone. Its kubectl lists these namespaces with Starling, and no other object.
- * @param denied a resource that the account may not list
- */
-async function alone(test: TestContext, namespaces = '', denied = 'nothing') {
-  const folder = await tempFolder('plugin')
-  test.after(() => folder[Symbol.asyncDispose]())
-  const [script, kubectl] = [join(folder.path, 'kubectl-starling'), join(folder.path, 'kubectl')]
-  await copyFile(pluginFile, script)
-  const cases = `*' ${denied} '*) exit 1 ;; *--all-namespaces*) echo ${namespaces} ;;`
-  await writeFile(kubectl, `#!/bin/sh\ncase $* in ${cases} esac`, { mode: 0o755 })
-  const env = { PATH: `${folder.path}:/usr/bin:/bin` }
-  return (line: string) => runToEnd(script, line.split(' '), { env })
+async function withoutStarling(test: TestContext, facts: FakeFacts = {}) {
+  const { plugin, setPods } = await withPod(test, 'true')
+  await setPods([], [], { elsewhere: null, ...facts })
+  return (line: string) => plugin(...line.split(' '))
 }
 
-describe("the plugin's script alone", () => {
-  it('prints the help of every command and subcommand, and its version', async (test) => {
-    const plugin = await alone(test)
-    const paths = pluginParsers().flatMap(({ name, command }) => [
-      name,
-      ...command.commands.map((child) => `${name} ${child.name()}`),
-    ])
-    assert.ok(paths.includes('config show'))
-    for (const path of paths) {
+describe('the plugin without Starling', () => {
+  it('prints its version, and the help of each kind of command', async (test) => {
+    const plugin = await withoutStarling(test)
+    assert.match((await plugin('--help')).stdout, /^Usage: kubectl starling COMMAND .*^ {2}drain-check /ms)
+    for (const path of ['install', 'pause', 'import', 'spread', 'config show']) {
       const { code, stdout, stderr } = await plugin(`${path} --help`)
       assert.deepEqual([code, stderr], [0, ''], path)
       assert.ok(stdout.startsWith(`Usage: kubectl starling ${path} [options]`), stdout)
-      assert.doesNotMatch(stdout, /\$ starling |^#/m)
+      assert.doesNotMatch(stdout, /\$ starling |^#|--socket|--attached/m)
     }
     for (const line of ['help where', 'where alpine -h'])
       assert.match((await plugin(line)).stdout, /^Usage: kubectl starling where /)
@@ -51,7 +43,7 @@ describe("the plugin's script alone", () => {
   })
 
   it('points from a wrong command line to the right one', async (test) => {
-    const plugin = await alone(test)
+    const plugin = await withoutStarling(test)
     for (const [line, pointer] of [
       ['stauts', /mean status\?/],
       ['Status --help', /mean status\?/],
@@ -63,6 +55,8 @@ describe("the plugin's script alone", () => {
       ['resume --version 1.2.3', / kubectl starling resume --help$/m],
       ['token', /see starling token --help$/m],
       ['import --copies', / kubectl starling import --help$/m],
+      ['remove app --node=', / kubectl starling remove --help$/m],
+      ['peers --context --as=a', / kubectl starling peers --help$/m],
       ['--wrong status', / kubectl starling --help$/m],
       ['x.*', /x\.\*; see kubectl starling --help$/m],
     ] as const) {
@@ -73,39 +67,38 @@ describe("the plugin's script alone", () => {
   })
 
   it('names the next step in a namespace without Starling', async (test) => {
-    for (const [namespaces, step] of [
-      ['', /run kubectl starling install\b/],
+    for (const [elsewhere, step] of [
+      [null, /run kubectl starling install\b/],
       ['mirror', /add -n mirror$/m],
     ] as const) {
-      const { code, stderr } = await (await alone(test, namespaces))('status')
+      const { code, stderr } = await (await withoutStarling(test, { elsewhere }))('status')
       assert.equal(code, 3)
       assert.match(stderr, step)
     }
   })
 
   it('advises no installation to an account that may not list DaemonSets', async (test) => {
-    const plugin = await alone(test, '', 'daemonsets')
+    const plugin = await withoutStarling(test, { denied: 'daemonsets' })
     const { code, stderr } = await plugin('peers --node typo')
     assert.equal(code, 3)
     assert.doesNotMatch(stderr, /kubectl starling install/)
   })
 
   it('reads the field problemDetails only from the status of one node in its examples', async (test) => {
-    const { stdout } = await (await alone(test))('status --help')
+    const { stdout } = await (await withoutStarling(test))('status --help')
     assert.match(stdout, /status --node \S+ .*\.problemDetails/)
   })
 })
 
 describe('the kubectl plugin', () => {
   it('does not count the pod of a replaced node as ready', async (test) => {
-    const { plugin, setPods, setNodes } = await withPod(test, 'true')
+    const { plugin, setPods } = await withPod(test, 'true')
     for (const [nodes, down, count, exitCode] of [
       [['a', 'b', 'new'], [], 3, 0],
       [['a', 'b', 'new'], ['new'], 2, 1],
       [[], [], 3, 0],
     ] as const) {
-      await setPods(['a', 'b', 'old', ...(down.length === 0 ? ['new'] : [])], down)
-      await setNodes(3, nodes)
+      await setPods(['a', 'b', 'old', ...(down.length === 0 ? ['new'] : [])], down, { desired: 3, nodes })
       const { code, stderr } = await plugin('status')
       assert.deepEqual([stderr.split('\n')[0], code], [`pods: ${count} of 3 ready and current`, exitCode])
     }
@@ -152,35 +145,74 @@ describe('the kubectl plugin', () => {
     )
   })
 
-  it('ends with the exit code of a failed step, although kubectl exec hangs', async (test) => {
-    const { plugin } = await withPod(
-      test,
-      'case $* in *=receive*) echo exit 2; exec sleep 600 ;; *) echo exit 0 ;; esac',
-    )
-    assert.partialDeepStrictEqual(await plugin('import', '-'), { code: 2, stderr: '' })
+  it('names the nodes without a ready and current pod', async (test) => {
+    const { plugin, setPods } = await withPod(test, 'true')
+    await setPods(['a', 'b', 'gone'], ['c'], { nodes: ['a', 'b', 'c', 'd'], outdated: ['b'] })
+    const { code, stderr } = await plugin('status')
+    assert.equal(code, 1)
+    assert.deepEqual(stderr.trimEnd().split('\n'), [
+      'pods: 1 of 4 ready and current',
+      '  b: pod b is outdated',
+      '  gone: pod gone remains from a deleted node',
+      '  c: pod c is not ready (CrashLoopBackOff)',
+      '  nodes without a pod: d',
+    ])
   })
 
-  it("carries only a node's own report, under its own name", async (test) => {
-    const { plugin, setPods } = await withPod(
-      test,
-      `case $pod:$* in
-        b:*=survey*) printf '%s\\n' 'holding {}' 'selected {}' 'patch {}' 'a holding {}' ;;
-        *=report*) cat ;;
-      esac; echo exit 0`,
-    )
-    await setPods(['a', 'b'])
-    const { stdout } = await plugin('remove', 'app', '--node=a')
-    assert.deepEqual(stdout.match(/.*\{\}/g), ['b holding {}'])
+  it('reports a pause', async (test) => {
+    const { plugin, setPods } = await withPod(test, 'true')
+    await setPods([], [], { isPaused: true })
+    assert.partialDeepStrictEqual(await plugin('status', '-o', 'json'), {
+      code: 1,
+      stdout: '{"paused":true}\n',
+    })
+    const { code, stderr } = await plugin('peers', '-n', 'mirror')
+    assert.equal(code, 3)
+    assert.match(stderr, / kubectl starling resume -n mirror$/m)
   })
 
-  it('does not record a removal that another node has rejected', async (test) => {
-    const { plugin, setPods, received } = await withPod(
-      test,
-      `case $pod:$* in *=plan*) echo 'patch {"key":null}' ;; b:*=commit*) echo rejected ;; esac; echo exit 0`,
-    )
+  it("passes on the output and exit code of the selected node's command", async (test) => {
+    const { plugin, setPods } = await withPod(test, 'echo $pod "$@"; echo note >&2; exit 7')
     await setPods(['a', 'b'])
-    assert.deepEqual([(await plugin('remove', 'app')).code, (await received()).includes('patch')], [1, false])
-    await setPods(['a'])
-    assert.deepEqual([(await plugin('remove', 'app')).code, (await received()).includes('patch')], [0, true])
+    for (const [line, stdout, stderr] of [
+      ['status --node b', 'b status\n', /^note\n$/],
+      ['check', 'a check\n', /using the node a; .*\nnote\n$/],
+    ] as const) {
+      const outcome = await plugin(...line.split(' '))
+      assert.partialDeepStrictEqual(outcome, { code: 7, stdout })
+      assert.match(outcome.stderr, stderr)
+    }
+  })
+
+  it('lets spread select its own nodes, and passes on --dry-run', async (test) => {
+    const { plugin } = await withPod(test, 'echo "$@"')
+    assert.equal(
+      (await plugin('spread', '--node=b', 'app', '--dry-run')).stdout,
+      'spread --node=b app --dry-run\n',
+    )
+    assert.match((await plugin('spread', '--filename=/dev/null', '--dry-run')).stdout, / --dry-run\b/)
+  })
+
+  it('skips the nodes that have died while their pods count as ready', async (test) => {
+    const { plugin, setPods } = await withPod(test, 'echo $pod')
+    await setPods(['a', 'b', 'c'], [], { dead: ['a'], unresponsive: ['b'] })
+    const { code, stdout, stderr } = await plugin('peers')
+    assert.deepEqual([code, stdout, stderr.match(/(?<=skipping the node ).*/g)], [0, 'c\n', ['a', 'b']])
+    assert.partialDeepStrictEqual(await plugin('peers', '--node=a'), { code: 3, stdout: '' })
+  })
+
+  it("prints the dashboard's link, and stops both of its ends after Ctrl-C", async (test) => {
+    const link = 'http://127.0.0.1:8300/?key=1'
+    const { env, received } = await withPod(test, `echo '${link}'; (cat <&3; touch $TMPDIR/stopped) 3<&0`)
+    const child = startOwned(pluginFile, ['dashboard'], { env })
+    child.ref()
+    await eventually(() => String(child.stdout?.read()).includes(link))
+    assert.ok((await received()).includes('8300'))
+    const forwarder = Number(await readFile(join(env.TMPDIR, 'forwarder'), 'utf8'))
+    child.kill('SIGINT')
+    assert.equal((await once(child, 'exit'))[0], 130)
+    await eventually(
+      () => existsSync(join(env.TMPDIR, 'stopped')) && !ignoreErrors(() => process.kill(forwarder, 0)),
+    )
   })
 })

@@ -1,9 +1,13 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { it, type TestContext } from 'node:test'
+import { gunzipSync } from 'node:zlib'
 import { writeArchive } from '../../../lib/base/archive/write-archive.ts'
-import { fakeKubectl } from '../../support/fake-kubectl.ts'
+import { eventually } from '../../support/eventually.ts'
+import { fakeKubectl, pluginFile } from '../../support/fake-kubectl.ts'
+import { startOwned } from '../../support/processes.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
 const archive = Buffer.concat(await Array.fromAsync(writeArchive([]))).toString()
@@ -31,21 +35,19 @@ it('saves an archive that only its owner can read, or prints it', async (test) =
 })
 
 it('warns if the archive would not start Starling on every new node', async (test) => {
-  const { plugin, file, env } = await withPod(test, 'cat $archive')
+  const { plugin, file, setPods } = await withPod(test, 'cat $archive')
   const warnings = async (...args: string[]) =>
     (await plugin('export', '-o', file, ...args)).stderr.match(/Always|amd64,arm64/g)
   assert.equal(await warnings(), null)
-  const script = join(env.TMPDIR, 'kubectl')
-  const responses =
-    '\ncase $* in *imagePullPolicy*) echo Never Always ;; *architecture*) echo arm64 amd64 arm64 ;; esac'
-  await writeFile(script, responses, { flag: 'a' })
+  const architectures = ['arm64', 'amd64', 'arm64']
+  await setPods(['a'], [], { imagePullPolicy: 'Always', nodes: ['a', 'b', 'c'], architectures })
   assert.deepEqual(await warnings(), ['Always', 'amd64,arm64'])
   assert.deepEqual(await warnings('--platform', 'linux/arm64'), ['Always'])
 })
 
 for (const [fault, starling, code] of [
   ['kubectl hides a broken connection', 'head -c -512 $archive', 3],
-  ["the pod fails after a layer that contains a step's last line", 'echo exit 0; cat $archive; exit 1', 1],
+  ['the pod fails after its output', 'cat $archive; exit 1', 1],
 ] as const) {
   it(`keeps the previous file if ${fault}`, async (test) => {
     const { plugin, dir, file } = await withPod(test, starling)
@@ -53,6 +55,16 @@ for (const [fault, starling, code] of [
     assert.deepEqual([await readdir(dir), await readFile(file, 'utf8')], [['a.tar'], 'previous'])
   })
 }
+
+it('leaves no partial file after Ctrl-C', async (test) => {
+  const { env, dir, file, received } = await withPod(test, 'head -c 512 $archive; exec cat >/dev/null')
+  const child = startOwned(pluginFile, ['export', '--output', file], { env, stdio: 'ignore' })
+  child.ref()
+  await eventually(async () => (await received()).includes('exec'))
+  child.kill('SIGINT')
+  assert.equal((await once(child, 'exit'))[0], 130)
+  assert.deepEqual([await readdir(dir), await readFile(file, 'utf8')], [['a.tar'], 'previous'])
+})
 
 it('refuses an unusable output before the export starts', async (test) => {
   const { plugin, dir, file, received } = await withPod(test, 'cat $archive')
@@ -75,6 +87,12 @@ it("keeps the pod's command running until the archive has arrived", async (test)
   assert.equal(code, 0, stderr)
   assert.equal(await readFile(file, 'utf8'), archive)
   assert.equal(await readFile(join(dir, '..', 'archive.input'), 'utf8'), 'app:1\n\n')
+})
+
+it("passes the pod's log through the pod that writes a support bundle", async (test) => {
+  const { plugin, file } = await withPod(test, 'gzip')
+  assert.match((await plugin('support-bundle', '--output', file)).stdout, /^Saved /)
+  assert.equal(String(gunzipSync(await readFile(file))), 'log of a\nlog of a\n')
 })
 
 it('saves no support bundle that has lost its end', async (test) => {

@@ -5,35 +5,40 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { pluginFile } from '../../support/fake-kubectl.ts'
 import { runToEnd } from '../../support/processes.ts'
+import { findProgram } from '../../support/requirements.ts'
 import { scratchDir } from './scene.ts'
 
-const podLines = (...states: readonly string[]) =>
-  states
-    .map((state, index) => `${state === 'Running' ? '' : 'un'}ready 0 p${index} n${index} 1 ${state}\n`)
-    .join('')
+/** The states of the pods on the nodes n0 and n1. */
+type Pods = readonly ('Running' | 'CrashLoopBackOff' | 'Terminating' | 'absent')[]
 export const pods = {
-  healthy: podLines('Running', 'Running'),
-  oneCrashing: podLines('Running', 'CrashLoopBackOff'),
-}
+  healthy: ['Running', 'Running'],
+  oneCrashing: ['Running', 'CrashLoopBackOff'],
+} as const
 
 const defaults = {
-  /** The DaemonSet's `nodeName` and `nodeSelector`. */
-  placement: '',
-  /** The agents while `placement` is empty, and otherwise. */
-  running: pods.healthy,
-  paused: '',
+  pausedBy: '' as '' | 'command' | 'value',
+  /** The agents before a pause, and during it. */
+  running: pods.healthy as Pods,
+  paused: [] as Pods,
   /** The pods of the withdrawal. */
-  tasks: pods.healthy,
-  nodes: 'n0 True\nn1 True\n',
-  withdraws: 'true',
+  tasks: pods.healthy as Pods,
+  /** An earlier withdrawal still exists. */
+  hasTask: false,
+  deadNode: '',
+  withdraws: true,
   /** A verb that the account may not use. */
   denied: 'none',
   health: '{"nodes": []}',
   imports: '{"imports": []}',
   config: '{}',
-  /** The program that evaluates templates for local files. The default finds no fields. */
-  templates: 'true',
 }
+
+const podLines = (states: Pods) =>
+  states
+    .map((state, index) =>
+      state === 'absent' ? '' : `${state === 'Running' ? '' : 'un'}ready 0 p${index} n${index} 1 ${state}\n`,
+    )
+    .join('')
 
 const kubectl = `#!/bin/sh
   cd "$(dirname "$0")"
@@ -59,19 +64,33 @@ const kubectl = `#!/bin/sh
     exec*imports*) cat imports ;;
   esac`
 
-/** `task` is set if an earlier withdrawal still exists. */
-export async function startPauseCluster(t: TestContext, state: Partial<typeof defaults & { task: '' }> = {}) {
+export async function startPauseCluster(t: TestContext, given: Partial<typeof defaults> = {}) {
   const dir = await scratchDir(t)
-  for (const [name, text] of Object.entries({ ...defaults, ...state, kubectl, changes: '' }))
+  const { pausedBy, running, paused, tasks, hasTask, deadNode, withdraws, ...texts } = {
+    ...defaults,
+    ...given,
+  }
+  const files = {
+    ...texts,
+    placement: { '': '', command: 'paused.starling.invalid', value: '{"starling/paused":"true"}' }[pausedBy],
+    running: podLines(running),
+    paused: podLines(paused),
+    tasks: podLines(tasks),
+    ...(hasTask && { task: '' }),
+    nodes: `n0 True\nn1 ${deadNode === 'n1' ? 'Unknown' : 'True'}\n`,
+    withdraws: String(withdraws),
+    templates: 'health' in given ? (findProgram('kubectl') ?? '') : 'true',
+  }
+  for (const [name, text] of Object.entries({ ...files, kubectl, changes: '' }))
     await writeFile(join(dir, name), text, { mode: 0o755 })
-  const env = { PATH: `${dir}:/usr/bin:/bin`, TMPDIR: dir }
+  const env = { PATH: `${dir}:${process.env.PATH}`, TMPDIR: dir }
   const changes = async () => (await readFile(join(dir, 'changes'), 'utf8')).split('\n').filter(Boolean)
   return {
     env,
     changes,
     async run(line: string) {
-      const { code, stderr } = await runToEnd(pluginFile, line.split(' '), { env })
-      return { code, stderr, changes: await changes() }
+      const outcome = await runToEnd(pluginFile, line.split(' '), { env })
+      return { ...outcome, changes: await changes() }
     },
   }
 }

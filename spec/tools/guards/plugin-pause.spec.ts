@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict'
+import { once } from 'node:events'
 import { describe, it } from 'node:test'
-import { pausedLabel, pausedNodeName } from '../../../lib/tools/cluster-installer/plan/paused.ts'
+import { eventually } from '../../support/eventually.ts'
+import { pluginFile } from '../../support/fake-kubectl.ts'
+import { startOwned } from '../../support/processes.ts'
 import { pods, startPauseCluster } from './pause-cluster.ts'
 
-const paused = { placement: pausedNodeName }
-const pausedByValue = { placement: `{"${pausedLabel}":"true"}` }
+const paused = { pausedBy: 'command' } as const
+const pausedByValue = { pausedBy: 'value' } as const
 const withdrawal = ['create', 'delete']
 
-describe("the plugin's script", () => {
+describe('the plugin', () => {
   for (const [title, line, state, code, changes, warning] of [
     ['stops the agents, and then withdraws the mirror', 'pause', {}, 0, ['pause', ...withdrawal]],
     ['only withdraws in a paused cluster', 'pause', pausedByValue, 0, withdrawal],
@@ -26,7 +29,7 @@ describe("the plugin's script", () => {
     [
       'does not wait for a dead node',
       'pause',
-      { paused: 'unready 0 p1 n1 1 Terminating\n', nodes: 'n0 True\nn1 Unknown\n' },
+      { paused: ['absent', 'Terminating'], deadNode: 'n1' },
       0,
       ['pause', ...withdrawal],
       /n1: .*\[NODE_SKIPPED\]/,
@@ -43,12 +46,12 @@ describe("the plugin's script", () => {
     [
       'names the crashed pods of a version that cannot withdraw',
       'pause',
-      { withdraws: '', running: pods.oneCrashing },
+      { withdraws: false, running: pods.oneCrashing },
       0,
       ['pause'],
       /^warning: n1: .*\[POD_FAILED\]/m,
     ],
-    ['first ends an interrupted withdrawal', 'resume', { ...paused, task: '' }, 0, ['delete', 'resume']],
+    ['first ends an interrupted withdrawal', 'resume', { ...paused, hasTask: true }, 0, ['delete', 'resume']],
     ['changes nothing in a dry run', 'resume --dry-run', paused, 0, []],
     ['warns that the chart value stays', 'resume', pausedByValue, 0, ['resume'], /\[CHANGED_OUTSIDE_HELM\]/],
     [
@@ -66,4 +69,25 @@ describe("the plugin's script", () => {
       if (warning === undefined) assert.doesNotMatch(outcome.stderr, /warning/)
       else assert.match(outcome.stderr, warning)
     })
+})
+
+it('pause and resume print their plans and results', async (t) => {
+  const { run } = await startPauseCluster(t)
+  assert.match(
+    (await run('pause')).stdout,
+    /^Context: .*\n\nplan: +pause Starling 1\.0\.0 in the namespace starling\npods: +all stop.*\nkeeps: .*\n\nStopped .*\n.* kubectl starling resume\n$/,
+  )
+  assert.match(
+    (await run('resume')).stdout,
+    /^Context: .*\n\nplan: +resume Starling 1\.0\.0 .*\npods: +all start\n\nStarling is ready on 2 of 2 nodes\.\n$/,
+  )
+})
+
+it('pause deletes its temporary pods after Ctrl-C', async (t) => {
+  const { env, changes } = await startPauseCluster(t, { tasks: pods.oneCrashing })
+  const child = startOwned(pluginFile, ['pause'], { env })
+  child.ref()
+  await eventually(() => /Nodes checked/.test(String(child.stderr?.read())))
+  child.kill('SIGINT')
+  assert.deepEqual([(await once(child, 'exit'))[0], await changes()], [130, ['pause', ...withdrawal]])
 })

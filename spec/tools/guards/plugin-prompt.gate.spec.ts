@@ -1,30 +1,13 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { pausedNodeName } from '../../../lib/tools/cluster-installer/plan/paused.ts'
 import { pluginFile } from '../../support/fake-kubectl.ts'
-import { findProgram, skipWithout } from '../../support/requirements.ts'
+import { skipWithout } from '../../support/requirements.ts'
 import { openTerminal } from '../cli/on-terminal.ts'
 import { startPauseCluster } from './pause-cluster.ts'
-import { nothing, removal, startCluster } from './plugin-cluster.ts'
 
-for (const [keys, expected] of [
-  ['y\n', removal],
-  ['\n', nothing],
-] as const)
-  it(`remove ${expected === removal ? 'deletes' : 'keeps'} the last copy after ${JSON.stringify(keys)}`, {
-    skip: skipWithout('script'),
-  }, async (t) => {
-    const { env, changes } = await startCluster(t)
-    await using terminal = openTerminal(`'${pluginFile}' remove app`, env)
-    await terminal.sees(/\[y\/N\]/)
-    terminal.type(keys)
-    await terminal.ended
-    assert.deepEqual(await changes(), expected)
-  })
-
-for (const [command, placement] of [
+for (const [command, pausedBy] of [
   ['pause', ''],
-  ['resume', pausedNodeName],
+  ['resume', 'command'],
 ] as const)
   for (const [option, keys, isChanged] of [
     ['', 'y\n', true],
@@ -36,7 +19,7 @@ for (const [command, placement] of [
     it(`${command} ${isChanged ? 'proceeds' : 'changes nothing'} after ${option || JSON.stringify(keys)}`, {
       skip: skipWithout('script'),
     }, async (t) => {
-      const { env, changes } = await startPauseCluster(t, { placement })
+      const { env, changes } = await startPauseCluster(t, { pausedBy })
       await using terminal = openTerminal(`'${pluginFile}' ${command} ${option}`, env)
       if (keys !== undefined) {
         await terminal.sees(/\[y\/N\]/)
@@ -45,8 +28,6 @@ for (const [command, placement] of [
       await terminal.ended
       assert.equal((await changes())[0], isChanged ? command : undefined)
     })
-
-const kubectl = findProgram('kubectl') ?? ''
 
 for (const indentation of [0, 2, 4])
   it(`pause names what it would break, from JSON with an indentation of ${indentation}`, {
@@ -57,7 +38,6 @@ for (const indentation of [0, 2, 4])
       { message: '"down.test" fails', pods: [{ code: 'OTHER' }], code: 'REGISTRY_UNREACHABLE' },
     ]
     const { run } = await startPauseCluster(t, {
-      templates: kubectl,
       health: JSON.stringify({ nodes: [{ problems }, {}, { problems }] }, undefined, indentation),
       imports: JSON.stringify({ imports: [{ name: 'app:1' }, { name: 'app:2' }] }, undefined, indentation),
       config:
@@ -71,7 +51,6 @@ it('pause warns that a missing or incomplete report shows nothing', {
   skip: skipWithout('kubectl'),
 }, async (t) => {
   const { run } = await startPauseCluster(t, {
-    templates: kubectl,
     health: '{"nodes": [{"problems": [',
     imports: '',
     config: 'disable-default-endpoint: true\n',
