@@ -4,10 +4,6 @@ if (Number.parseInt(process.versions.node, 10) < 26) {
   process.stderr.write(`starling: Node.js 26 or later is required, but this is ${process.versions.node}\n`)
   process.exit(1)
 }
-for (const stream of [process.stdout, process.stderr]) {
-  // A closed pipe, as in `starling peers | head`, is not an error.
-  stream.on('error', (error: NodeJS.ErrnoException) => process.exit(error.code === 'EPIPE' ? 0 : 1))
-}
 const argv = process.argv.slice(2)
 function loadMain() {
   if (argv[0] === 'agent' || argv[0] === 'server') return import('../lib/tools/cli/node-main.ts')
@@ -16,15 +12,7 @@ function loadMain() {
     : import('../lib/tools/cli/main.ts')
 }
 const { main } = await loadMain()
-await main(argv, {
-  write: (text) => process.stdout.write(text),
-  note: (line) => process.stderr.write(`${line}\n`),
-  setExitCode: (code) => {
-    process.exitCode = code
-  },
-  endSoon: () => {
-    setTimeout(() => process.exit(), 500).unref()
-  },
-})
+const { processContext } = await import('../lib/tools/cli/context.ts')
+await main(argv, processContext())
 
 export {}

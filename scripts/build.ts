@@ -64,11 +64,15 @@ export async function buildPackage(target: string, skipDeclarations = false): Pr
     `${JSON.stringify(publishedPackage(readPackageFile()), undefined, 2)}\n`,
   )
   for (const file of [program, plugin]) await copyFile(join(projectDir, file), join(target, file))
-  for (const file of [program, `${program}.js`, plugin]) await chmod(join(target, file), 0o755)
+  for (const file of [program, `${program}.js`, plugin, `${plugin}.js`])
+    await chmod(join(target, file), 0o755)
 }
 
 function bundle(target: string): Promise<RolldownOutput> {
-  const entries = [program, ...modulesMatching('lib/**/worker.ts')].map((path) => [path, `${path}.ts`])
+  const entries = [program, plugin, ...modulesMatching('lib/**/worker.ts')].map((path) => [
+    path,
+    `${path}.ts`,
+  ])
   const input = { ...Object.fromEntries(entries), [apiFile]: `${publicApi}.ts` }
   const names = { entryFileNames: '[name].js', chunkFileNames: 'lib/chunks/[name]-[hash].js' }
   // The image keeps each source map that covers Starling's code. This module would share the chunk of fastify, whose map has 0.8 MB.

@@ -5,6 +5,7 @@ import { Command } from 'commander'
 import { addNodeOptions } from '../lib/tools/cli/find-node.ts'
 import { createProgram } from '../lib/tools/cli/main.ts'
 import { outputOption } from '../lib/tools/cli/output.ts'
+import { helpOf } from '../lib/tools/cli/program.ts'
 import { projectDir } from './project.ts'
 
 export const commandReferenceFile = join(projectDir, 'docs/reference/commands.md')
@@ -17,14 +18,6 @@ by \`npm run docs:commands\`; do not edit it manually. Each command's \`--help\`
 /** Returns the full name of a command, such as `starling trust init`. */
 export function pathOf(command: Command): string {
   return command.parent === null ? command.name() : `${pathOf(command.parent)} ${command.name()}`
-}
-
-/** Returns what `--help` prints on an 80-column terminal. */
-export function helpOf(command: Command): string {
-  const parts: string[] = []
-  command.configureOutput({ writeOut: (part) => parts.push(part), getOutHelpWidth: () => 80 })
-  command.outputHelp()
-  return parts.join('')
 }
 
 const optionPattern = /^ {2}(?:-\w, )?(--[\w-]+) .*\n(?: {4,}\S.*\n)*/gm

@@ -5,7 +5,7 @@ import { runOrFail } from '../spec/support/processes.ts'
 
 /** The files that `npm version` updates. */
 const packageFiles = ['package.json', 'package-lock.json']
-const textFiles = ['README.md', 'Dockerfile', 'bin/kubectl-starling', 'docs/**/*.md', 'deploy/**/*.*']
+const textFiles = ['README.md', 'Dockerfile', 'docs/**/*.md', 'deploy/**/*.*']
 
 /** Matches Starling's version in artifact names, version keys and sample output, but not other programs' versions. */
 function placesOf(version: string): RegExp {

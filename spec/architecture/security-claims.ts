@@ -173,7 +173,7 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   },
   imports: {
     "A peer's tag does not override an entry": ['integration/cluster-import'],
-    'Only the chosen node supplies entries': ['tools/cli/kubectl-plugin'],
+    'Only the chosen node supplies entries': ['tools/guards/plugin-steps'],
   },
   repairs: {
     'A carrier grants nothing, and only its own node gets it': [

@@ -8,6 +8,7 @@ import { keysByEffect } from '../../lib/base/config/change-effects.ts'
 import { configJsonSchema } from '../../lib/base/config/config-schema.ts'
 import { createInstaller } from '../../lib/tools/cli/installer/main.ts'
 import { createProgram } from '../../lib/tools/cli/main.ts'
+import { createPlugin } from '../../lib/tools/cli/plugin/program.ts'
 import { readSource } from '../support/test-run/dependencies.ts'
 import { findSpecs, tierOf } from '../support/test-run/spec-names.ts'
 
@@ -29,7 +30,11 @@ const readingCommands = [
   ],
 ].map((name) => `starling ${name}`)
 /** These steps of the installer read the host. `copy-cas` writes only to its pod. */
-const readingSteps = ['kubectl starling inspect', 'kubectl starling copy-cas', 'kubectl starling probe-boot']
+const readingSteps = [
+  'starling installer inspect',
+  'starling installer copy-cas',
+  'starling installer probe-boot',
+]
 
 /** The fields of `NodeConfig` that have another name in config.yaml. The others have no key, and tests of their own. */
 const keyOfField: Readonly<Record<string, string | undefined>> = {
@@ -108,8 +113,8 @@ it('every key that reloads is changed on a running node', () => {
 
 it('every command that changes a node or a cluster has a quick test of that change', () => {
   const context = { write() {}, note() {}, setExitCode() {} }
-  const commands = [createProgram(context), createInstaller(context)].flatMap((program) =>
-    commandsOf(program),
+  const commands = [createProgram(context), createPlugin(context), createInstaller(context)].flatMap(
+    (program) => commandsOf(program),
   )
   // spec/tools/guards/commands.spec.ts must run each command with such an option, once with its changes and once without.
   const guarded = commands.filter(([, { options }]) =>
@@ -119,6 +124,7 @@ it('every command that changes a node or a cluster has a quick test of that chan
   assertCovered(
     commands.map(([name]) => name),
     tested,
-    [...readingCommands, ...readingSteps],
+    // The plugin's `import` and `remove` run its steps.
+    [...readingCommands, ...readingSteps, 'starling plugin'],
   )
 })

@@ -34,15 +34,15 @@ describe('the life of a release', { skip }, () => {
       )
     })
 
-  step('pauses with only the script, and keeps the values', async ({ script, values, assertPaused }) => {
+  step('pauses without Helm, and keeps the values', async ({ withoutHelm, values, assertPaused }) => {
     const earlier = await values()
-    assert.doesNotMatch(await script('pause'), /warning/)
+    assert.doesNotMatch(await withoutHelm('pause'), /warning/)
     await assertPaused()
     assert.deepEqual(await values(), earlier)
   })
 
-  step('resumes', async ({ script, assertRuns }) => {
-    await script('resume')
+  step('resumes', async ({ withoutHelm, assertRuns }) => {
+    await withoutHelm('resume')
     await assertRuns(nextVersion)
   })
 

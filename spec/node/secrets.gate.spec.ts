@@ -320,12 +320,12 @@ configs:
       await run('', `${line} --config`, config())
     await run('', 'export r.test/a:1 --config', config(), '--output', `${config()}.tar`)
     // These steps read standard input, so they need their own process.
-    for (const [line, step] of [
-      ['plugin import', '--step=prepare'],
-      ['plugin remove', '--step=survey'],
+    for (const [line, request] of [
+      ['plugin choose-receiver', { sizeBytes: 2 ** 50 }],
+      ['plugin survey', { images: ['r.test/a:1'], allBuilds: [] }],
     ] as const) {
       lines.push(line)
-      const words = [...line.split(' '), 'r.test/a:1', step, '--id=test', '--config', config()]
+      const words = [...line.split(' '), JSON.stringify(request), '--config', config()]
       const { stdout, stderr } = await runToEnd(process.execPath, [starlingBin, ...words], { input: '' })
       said.push({ where: line, text: stdout + stderr })
     }

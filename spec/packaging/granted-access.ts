@@ -1,8 +1,6 @@
 // Lists the access that rendered objects grant, in the notation of docs/reference/security-review.md.
 
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import { parse } from 'yaml'
 import type { DaemonSetObject } from '../../lib/tools/cluster-installer/plan/objects.ts'
 import {
@@ -10,8 +8,8 @@ import {
   footprintOf,
   inspectionDaemonSet,
   ownCleanupDaemonSet,
+  withdrawalDaemonSet,
 } from '../../lib/tools/cluster-installer/plan/task-pods.ts'
-import { pluginFile } from '../support/fake-kubectl.ts'
 
 interface SecurityContext {
   readonly runAsUser?: number
@@ -55,24 +53,13 @@ export interface RenderedObject {
 
 const containersOf = (pod: PodSpec) => [...(pod.initContainers ?? []), ...pod.containers]
 
-/** Runs the function of the plugin's script that derives this DaemonSet, with a kubectl that reads the agent's from a variable. */
-function withdrawalDaemonSet(agent: DaemonSetObject): DaemonSetObject | undefined {
-  if (agent.metadata.annotations?.['starling/withdraws'] !== 'true') return undefined
-  const parts = readFileSync(pluginFile, 'utf8').match(
-    /^pause_labels=.*?$|^withdrawal_manifest\(\) \{.*?^\}/gms,
-  )
-  const field = `field() { printf %s "$AGENT" | kubectl annotate --local --filename=- unused- "--output=jsonpath=$1"; }`
-  const script = [field, ...(parts ?? []), 'withdrawal_manifest'].join('\n')
-  const env = { ...process.env, KUBECONFIG: '/dev/null', AGENT: JSON.stringify(agent) }
-  return parse(execFileSync('sh', ['-ec', script], { env, encoding: 'utf8' }), { merge: true })
-}
-
 /** The pods of the chart and of the installer, by their names in the manual. A workload that it does not know keeps its own name. */
 export function podsOf(objects: readonly RenderedObject[]): [name: string, spec: PodSpec][] {
   const agent = objects.find(({ kind }) => kind === 'DaemonSet') as unknown as DaemonSetObject
   const tasks = {
     inspect: inspectionDaemonSet(agent, { paths: {}, managesHosts: true, ports: [] }),
-    pause: withdrawalDaemonSet(agent),
+    pause:
+      agent.metadata.annotations?.['starling/withdraws'] === 'true' ? withdrawalDaemonSet(agent) : undefined,
     uninstall: cleanupDaemonSet(agent),
     purge: ownCleanupDaemonSet(agent, footprintOf(agent) ?? assert.fail(), true),
   }

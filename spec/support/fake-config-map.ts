@@ -5,10 +5,10 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync
 const [dir = '', verb, ...args] = process.argv.slice(2)
 if (verb === 'create') mkdirSync(dir)
 process.chdir(dir)
-if (verb === 'get')
-  console.log(
-    JSON.stringify(Object.fromEntries(readdirSync('.').map((key) => [key, readFileSync(key, 'utf8')]))),
-  )
+if (verb === 'get') {
+  const data = Object.fromEntries(readdirSync('.').map((key) => [key, readFileSync(key, 'utf8')]))
+  console.log(JSON.stringify(args.includes('--output=json') ? { data } : data))
+}
 if (verb === 'patch') {
   const { data } = JSON.parse(readFileSync(args.at(-1)?.replace('--patch-file=', '') ?? '', 'utf8'))
   for (const [key, value] of Object.entries<string | null>(data)) {

@@ -1,5 +1,6 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { fakeDaemonSet, fakeNode, fakePod, listOf } from './kube-objects.ts'
 import { runToEnd } from './processes.ts'
 import { starlingBin } from './starling-program.ts'
 
@@ -25,6 +26,37 @@ export interface FakeFacts {
   readonly denied?: string
 }
 
+function filesOf(up: readonly string[], down: readonly string[], facts: FakeFacts): Record<string, string> {
+  const { nodes = [], dead = [], unresponsive = [], denied = 'nothing', elsewhere, imagePullPolicy } = facts
+  const pods = [...up, ...down].map((node) =>
+    fakePod(node, node, up.includes(node) ? 'Running' : 'CrashLoopBackOff', {
+      ...(facts.outdated?.includes(node) && { hash: 'old' }),
+      ...(imagePullPolicy && { imagePullPolicy }),
+    }),
+  )
+  const [daemonSet, revision] = fakeDaemonSet(
+    facts.desired ?? pods.length,
+    facts.isPaused ? { nodeName: 'paused.starling.invalid' } : {},
+    { namespace: elsewhere, annotations: { 'starling/config-revision': '0123abcd' } },
+  )
+  const own = elsewhere === undefined ? [daemonSet] : []
+  const variables = Object.entries({ nodes, dead, unresponsive, denied })
+  return {
+    facts: variables.map(([name, value]) => `${name}='${[value].flat().join(' ')}'\n`).join(''),
+    'pods.json': listOf(...pods),
+    'daemonsets.json': listOf(...own),
+    'daemonsets,controllerrevisions,pods.json': listOf(...own, revision, ...pods),
+    'all-namespaces.json': listOf(...(elsewhere === null ? [] : [daemonSet])),
+    'nodes.json': listOf(
+      ...nodes.map((name, index) =>
+        fakeNode(name, { architecture: facts.architectures?.[index] ?? 'amd64' }),
+      ),
+    ),
+    // The benchmark of imports also runs the plugin of 0.16.0.
+    'pod-lines': up.map((node) => `ready 0 ${node} ${node} current Running\n`).join(''),
+  }
+}
+
 /**
  * Runs the real plugin without Kubernetes. Each pod is named after its node. The ConfigMap of imports is the directory `config-map`,
  * and a file `forbidden` denies access to it.
@@ -38,21 +70,13 @@ export async function fakeKubectl(dir: string, starling: string) {
     . ${dir}/facts
     case " $* " in *" $denied "*) echo Forbidden >&2; exit 1 ;; esac
     case $* in
-      get*' pods '*) cat ${dir}/pods ;;
-      get*--all-namespaces*) echo $elsewhere ;;
-      get*' daemonsets '*) [ -z "$absent" ] || exit 0
-        case $* in
-          *config-revision*) echo 0123abcd ;;
-          *nodeName*) echo $placement ;;
-          *) echo $desired ;;
-        esac ;;
-      *imagePullPolicy*) echo $policy ;;
-      *architecture*) echo $architectures ;;
-      'get nodes '*) for node in $nodes; do echo node/$node; done ;;
-      get*' controllerrevisions '*) echo current ;;
+      get*=go-template*) cat ${dir}/pod-lines ;;
+      get*--all-namespaces*) cat ${dir}/all-namespaces.json ;;
+      'get nodes --output=name') for node in $nodes; do echo node/$node; done ;;
       *' configmap '*)
         [ ! -e ${dir}/forbidden ] || { echo Forbidden >&2; exit 1; }
         ${process.execPath} ${join(import.meta.dirname, 'fake-config-map.ts')} ${join(dir, 'config-map')} "$@" ;;
+      get*) cat ${dir}/$2.json ;;
       logs*)
         case " $dead " in *" $2 "*) echo 'connection refused' >&2; exit 1 ;; esac
         case " $unresponsive " in *" $2 "*) exec sleep 600 ;; esac
@@ -68,21 +92,8 @@ export async function fakeKubectl(dir: string, starling: string) {
   return {
     env,
     async setPods(up: readonly string[], down: readonly string[] = [], facts: FakeFacts = {}): Promise<void> {
-      const line = (node: string) =>
-        `${up.includes(node) ? 'ready' : 'unready'} 0 ${node} ${node} ${facts.outdated?.includes(node) ? 'old' : 'current'} ${up.includes(node) ? 'Running' : 'CrashLoopBackOff'}\n`
-      await writeFile(join(dir, 'pods'), [...up, ...down].map(line).join(''))
-      const variables = {
-        ...facts,
-        desired: facts.desired ?? up.length + down.length,
-        denied: facts.denied ?? 'nothing',
-        absent: facts.elsewhere === undefined ? '' : 'true',
-        placement: facts.isPaused ? 'paused.starling.invalid' : '',
-        policy: facts.imagePullPolicy,
-      }
-      const lines = Object.entries(variables).map(
-        ([name, value]) => `${name}='${[value].flat().join(' ')}'\n`,
-      )
-      await writeFile(join(dir, 'facts'), lines.join(''))
+      for (const [name, text] of Object.entries(filesOf(up, down, facts)))
+        await writeFile(join(dir, name), text)
     },
     /** The arguments of all calls so far. */
     received: async () => (await readFile(join(dir, 'arguments'), 'utf8').catch(() => '')).split('\n'),

@@ -23,7 +23,7 @@ async function cleanNode(node: TestNode, purges: boolean, managesHosts = true) {
 }
 
 changes(
-  'kubectl starling clean-node',
+  'starling installer clean-node',
   "deletes pins and data only in a purge, and never the operator's files or those that a pull needs",
   async () => {
     const [image, file] = [await cluster.registry.push(), a.at('image.tar')]

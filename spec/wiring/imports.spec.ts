@@ -246,7 +246,7 @@ reloads('images.platform', 'selects the platforms that are imported', {
   },
 })
 
-changes('starling plugin import', 'pins copies on several nodes, and defines the tag', async (t) => {
+changes('kubectl starling import', 'pins copies on several nodes, and defines the tag', async (t) => {
   const step = `command=$2; shift 2; ${process.execPath} ${starlingBin} plugin $command --config ${cluster.dir}/$pod/config.yaml "$@"`
   const kubectl = await fakeKubectl(cluster.dir, step)
   await kubectl.setPods(['a', 'b'])
@@ -273,13 +273,13 @@ async function runStep(node: TestNode, ...args: readonly string[]): Promise<stri
 
 const has = ({ containerd }: TestNode, digest: string) => containerd.store.in('k8s.io').contents.has(digest)
 
-changes('kubectl starling add-test-image', 'stores an image that only this node has', async () => {
+changes('starling installer add-test-image', 'stores an image that only this node has', async () => {
   const digest = await runStep(a, 'add-test-image')
   assert.deepEqual([has(a, digest), has(b, digest)], [true, false])
 })
 
 changes(
-  'kubectl starling pull-test-image',
+  'starling installer pull-test-image',
   'makes containerd pull that image from the peer, and removes it',
   async () => {
     const digest = await runStep(a, 'add-test-image')
@@ -289,14 +289,14 @@ changes(
   },
 )
 
-changes('kubectl starling remove-test-image', 'deletes that image', async () => {
+changes('starling installer remove-test-image', 'deletes that image', async () => {
   const digest = await runStep(a, 'add-test-image')
   await runStep(a, 'remove-test-image')
   assert.equal(has(a, digest), false)
 })
 
 changes(
-  'kubectl starling repair-step',
+  'starling installer repair-step',
   'restores a discarded layer through the pull of a carrier',
   async (t) => {
     const step = async (action: string, request: object) =>
@@ -317,7 +317,7 @@ changes(
 )
 
 changes(
-  'kubectl starling withdraw',
+  'starling installer withdraw',
   "removes a stopped agent's mirror entry, unless the operator manages the files",
   async () => {
     await b.stop()

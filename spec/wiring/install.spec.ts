@@ -83,6 +83,7 @@ describe('kubectl starling install', () => {
     const [pod] = JSON.parse(cluster.kubectl(['get', 'pods'])).items
     pause(cluster)
     cluster.objects.push({ ...pod, metadata: { ...pod.metadata, deletionTimestamp: '2027-01-01T00:00:00Z' } })
+    Object(cluster.objects.find(({ metadata }) => metadata.name === pod.spec.nodeName)).status.conditions = []
     await run(t, cluster, 'install')
   })
 
@@ -267,11 +268,11 @@ describe('kubectl starling install', () => {
     assert.deepEqual([cluster.names('Pod'), releaseOf(cluster)?.values.paused], [agents, undefined])
   })
 
-  it('has the script plan and finish a pause that a value starts, and shows its warnings', async (t) => {
+  it('plans and finishes a pause that a value starts, and shows its warnings', async (t) => {
     const cluster = installed()
     const output = await run(t, cluster, 'install --set=paused=true')
-    assert.equal(output.match(/from the script/g)?.length, 2)
-    assert.deepEqual(cluster.commands.slice(2), ['script pause --dry-run (2)', 'script pause --yes (0)'])
+    assert.match(output, /warning: .* the imports registry\.test\/imported:1.*Starling is paused/s)
+    assert.deepEqual(cluster.commands.slice(2), onBoth('installer withdraw (0)'))
   })
 
   it('only writes a directory with --output-dir, and warns of a Helm release', async (t) => {

@@ -11,7 +11,7 @@ import { StarlingError, systemErrorCode } from '../../base/core/errors.ts'
 export async function saveArchive(
   path: string,
   data: AsyncIterable<Uint8Array>,
-  signal: AbortSignal,
+  signal?: AbortSignal,
 ): Promise<void> {
   const partial = join(dirname(path), `.starling-export.${randomUUID()}`)
   try {
@@ -20,7 +20,7 @@ export async function saveArchive(
     await rename(partial, path)
   } catch (cause) {
     await rm(partial).catch(() => {})
-    signal.throwIfAborted()
+    signal?.throwIfAborted()
     const code = cause instanceof StarlingError ? undefined : systemErrorCode(cause)
     if (code === undefined) throw cause
     throw new StarlingError(code === 'ENOSPC' ? 'DISK_FULL' : 'USAGE', `cannot write ${path}: ${code}`, {

@@ -34,31 +34,50 @@ interface ReadOptions {
   readonly recursive?: boolean | undefined
   readonly stdin?: AsyncIterable<Uint8Array> | undefined
   readonly attached?: readonly AttachedFile[] | undefined
+  /** Without it, a URL is an error. */
+  readonly download?: (url: string) => Promise<string>
 }
 
-/**
- * Reads the objects of all `-f` inputs in order. As with kubectl, an input is a file, a directory, a glob pattern, a
- * comma-separated list of those, or `-` for standard input.
- * @throws StarlingError USAGE naming the file
- */
+/** Reads the objects of all `-f` inputs in order. See `readInputFiles`. */
 export async function readManifests(
   inputs: readonly string[],
-  { recursive = false, stdin, attached }: ReadOptions = {},
+  options: ReadOptions = {},
 ): Promise<ManifestDocument[]> {
+  const { attached } = options
+  return (await readInputFiles(inputs, options)).flatMap(({ file, content }) =>
+    attached ? parseAttached(content, attached) : parseManifests(content, file),
+  )
+}
+
+const isUrl = (input: string) => /^https?:\/\//i.test(input)
+
+/**
+ * As with kubectl, an input is a file, a directory, a glob pattern, a comma-separated list of those, or `-` for standard input.
+ * @throws StarlingError USAGE naming the file
+ */
+export async function readInputFiles(
+  inputs: readonly string[],
+  { recursive = false, stdin, download }: ReadOptions = {},
+): Promise<{ file: string; content: Buffer }[]> {
   const paths = new Set<string>()
   for (const input of inputs.flatMap((text) => (existsSync(text) ? text : text.split(',')))) {
-    for (const path of await expandInput(input, recursive).catch(rethrowFor(input))) paths.add(path)
+    if (download && isUrl(input)) paths.add(input)
+    else for (const path of await expandInput(input, recursive).catch(rethrowFor(input))) paths.add(path)
   }
-  const documents: ManifestDocument[][] = []
+  async function* open(path: string): AsyncIterable<Uint8Array> {
+    if (download && isUrl(path)) yield Buffer.from(await download(path))
+    else yield* path === '-' ? (stdin ?? process.stdin) : createReadStream(path)
+  }
+  const files: { file: string; content: Buffer }[] = []
   let remainingBytes = maxSizeBytes
   for (const path of paths) {
-    const file = path === '-' ? 'standard input' : path
-    const stream = path === '-' ? (stdin ?? process.stdin) : createReadStream(path)
-    const content = await readInput(stream, remainingBytes, file).catch(rethrowFor(file))
+    // A URL can contain credentials.
+    const file = path === '-' ? 'standard input' : isUrl(path) ? 'URL' : path
+    const content = await readInput(open(path), remainingBytes, file).catch(rethrowFor(file))
     remainingBytes -= content.length
-    documents.push(attached ? parseAttached(content, attached) : parseManifests(content, file))
+    files.push({ file, content })
   }
-  return documents.flat()
+  return files
 }
 
 function parseAttached(content: Buffer, files: readonly AttachedFile[]): ManifestDocument[] {
@@ -116,7 +135,7 @@ function listItems(value: unknown): ManifestDocument['value'][] {
 
 async function expandInput(input: string, recursive: boolean): Promise<string[]> {
   if (input === '-') return [input]
-  if (/^https?:\/\//i.test(input)) {
+  if (isUrl(input)) {
     throw new StarlingError('USAGE', '--filename does not download URLs', {
       hint: 'pipe the output of curl -fsSL URL into --filename -',
     })

@@ -12,6 +12,24 @@ export interface CliContext {
   endSoon?(): void
 }
 
+/** The streams and the exit code of this process. */
+export function processContext(): CliContext {
+  for (const stream of [process.stdout, process.stderr]) {
+    // A closed pipe, as in `starling peers | head`, is not an error.
+    stream.on('error', (error: NodeJS.ErrnoException) => process.exit(error.code === 'EPIPE' ? 0 : 1))
+  }
+  return {
+    write: (text) => process.stdout.write(text),
+    note: (line) => process.stderr.write(`${line}\n`),
+    setExitCode: (code) => {
+      process.exitCode = code
+    },
+    endSoon: () => {
+      setTimeout(() => process.exit(), 500).unref()
+    },
+  }
+}
+
 export const exitCodes = { ok: 0, failed: 1, usage: 2, noNode: 3 } as const
 
 export { defaultConfigFile } from '../../base/core/advice.ts'

@@ -22,7 +22,7 @@ import { addKubeconfigCommand } from './commands/kubeconfig.ts'
 import { addNodeCommands } from './commands/node.ts'
 import { addOutageCommand } from './commands/outage.ts'
 import { addPeersCommand } from './commands/peers.ts'
-import { addPluginCommands } from './commands/plugin.ts'
+import { addPluginCommand } from './commands/plugin.ts'
 import { addPullCommand } from './commands/pull.ts'
 import { addRemoveCommand } from './commands/remove.ts'
 import { addServerCommand } from './commands/server.ts'
@@ -99,7 +99,7 @@ export function createProgram(context: CliContext): Command {
       program.commands[index]?.helpGroup(heading).summary(summary)
     }
   }
-  addPluginCommands(program, context)
+  addPluginCommand(program, context)
   return program
 }
 

@@ -1,22 +1,17 @@
-// The commands of `kubectl starling`. After a change, `npm run docs:commands` writes their help into bin/kubectl-starling.
+// The commands of `kubectl starling`.
 
-/**
- * - `pod`: the script runs the `starling` command of that name in a pod.
- * - `steps`: it runs the steps of `starling plugin` in several pods.
- * - `installer`: it runs `starling installer` on the workstation, which needs Node.js.
- * - `script`: it needs only kubectl.
- */
-export type PluginRunner = 'pod' | 'steps' | 'installer' | 'script'
+/** With `pod`, the plugin runs the `starling` command of that name in a pod. Otherwise it has a command of its own. */
+export type PluginRunner = 'pod' | 'plugin'
 
 /** In display order. */
 export const pluginCommands: ReadonlyMap<string, readonly [runner: PluginRunner, summary: string]> = new Map([
-  ['install', ['installer', 'Install or upgrade Starling on the cluster']],
-  ['uninstall', ['installer', 'Remove Starling from the cluster']],
-  ['pause', ['script', 'Stop Starling on all nodes, and keep its data']],
-  ['resume', ['script', 'Start Starling after a pause']],
-  ['rollback', ['installer', 'Return to the previous version']],
-  ['repair', ['installer', 'Restore the layers that containerd has discarded']],
-  ['boot-config', ['installer', 'Print the settings for new nodes to pull from peers']],
+  ['install', ['plugin', 'Install or upgrade Starling on the cluster']],
+  ['uninstall', ['plugin', 'Remove Starling from the cluster']],
+  ['pause', ['plugin', 'Stop Starling on all nodes, and keep its data']],
+  ['resume', ['plugin', 'Start Starling after a pause']],
+  ['rollback', ['plugin', 'Return to the previous version']],
+  ['repair', ['plugin', 'Restore the layers that containerd has discarded']],
+  ['boot-config', ['plugin', 'Print the settings for new nodes to pull from peers']],
   ['status', ['pod', 'Show the health of every node and pod']],
   ['dashboard', ['pod', 'Serve the web dashboard on this machine']],
   ['peers', ['pod', 'List cluster members']],
@@ -25,10 +20,10 @@ export const pluginCommands: ReadonlyMap<string, readonly [runner: PluginRunner,
   ['images', ['pod', 'List images in the cluster']],
   ['where', ['pod', 'Find the nodes that hold an image']],
   ['spread', ['pod', 'Pre-pull images onto nodes']],
-  ['import', ['steps', 'Import image archives, without a registry']],
+  ['import', ['plugin', 'Import image archives, without a registry']],
   ['imports', ['pod', 'List imported images and their copies']],
   ['export', ['pod', 'Save images, or the archive for new nodes']],
-  ['remove', ['steps', 'Remove images from every node']],
+  ['remove', ['plugin', 'Remove images from every node']],
   ['drain-check', ['pod', 'Check whether removing a node would lose images']],
   ['check', ['pod', 'Diagnose configuration and connectivity problems']],
   ['explain', ['pod', 'Explain where a pull gets its content']],
@@ -38,6 +33,20 @@ export const pluginCommands: ReadonlyMap<string, readonly [runner: PluginRunner,
   ['support-bundle', ['pod', "Save diagnostics and the pod's log on this machine"]],
   ['version', ['pod', "Print the version of a node's pod"]],
 ])
+
+export const pluginUsage = `Usage: kubectl starling COMMAND [--node NAME] [options]
+
+Commands:
+${[...pluginCommands].map(([name, [, summary]]) => `  ${name.padEnd(16)}${summary}`).join('\n')}
+
+Options:
+  --node NAME           node on which to run (default: any); with spread, a node that pulls
+  -n, --namespace NAME  Starling's namespace (default: starling)
+  --version             print the plugin's version
+
+The options of "kubectl options", such as --context and --as, also apply.
+Run "kubectl starling COMMAND --help" for the options of a command.
+`
 
 /** Words that users expect to be commands, each with its intent. Both programs name the command that does that. */
 export const expectedWords: ReadonlyMap<string, 'upgrade' | 'stop'> = new Map([

@@ -33,6 +33,15 @@ export async function runProgram(
 ): Promise<void> {
   adoptHostProxy(process.env)
   adviseForProcess()
+  await parseCommandLine(program, argv, context)
+}
+
+/** Like `runProgram`, for a program that runs outside the cluster's nodes. */
+export async function parseCommandLine(
+  program: Command,
+  argv: readonly string[],
+  context: CliContext,
+): Promise<void> {
   pointToOwnHelp(program, context)
   const words = argv[0] === 'help' ? [...argv.slice(1), '--help'] : argv
   try {
@@ -56,4 +65,12 @@ export function reportError(error: unknown, context: CliContext): void {
     context.note(hasPlace ? line : `starling: ${line}`)
   }
   context.setExitCode(exitCodeOf(error))
+}
+
+/** Returns what `--help` prints on an 80-column terminal. Replaces the command's output. */
+export function helpOf(command: Command): string {
+  const parts: string[] = []
+  command.configureOutput({ writeOut: (part) => parts.push(part), getOutHelpWidth: () => 80 })
+  command.outputHelp()
+  return parts.join('')
 }

@@ -13,7 +13,6 @@ const wordsOf = (command: Command): string[] =>
 /** The command line that prints a command's help. A pod's commands reach the user through the plugin. */
 function helpLineOf(command: Command): string {
   const [program = '', ...words] = wordsOf(command)
-  if (words[0] === 'plugin' && words.length > 1) return `kubectl starling ${words.slice(1).join(' ')} --help`
   const isPassedOn = pluginCommands.get(words[0] ?? '')?.[0] === 'pod'
   const typed = isPassedOn ? advice.either({ pod: 'kubectl starling', host: program }) : program
   return [typed, ...words, '--help'].join(' ')
@@ -38,13 +37,14 @@ export function pointToOwnHelp(command: Command, context: CliContext): void {
 
 /**
  * Checks the names of the command and its subcommands. Commander alone would ignore an unknown name before `--help`.
+ * @returns the command that they select
  * @throws StarlingError USAGE
  */
-export function requireKnownCommand(parent: Command, [word, ...rest]: readonly string[]): void {
-  if (word === undefined || word.startsWith('-') || parent.commands.length === 0) return
+export function requireKnownCommand(parent: Command, [word, ...rest]: readonly string[]): Command {
+  if (word === undefined || word.startsWith('-') || parent.commands.length === 0) return parent
   const command = parent.commands.find((one) => one.name() === word)
   if (command === undefined) throw unknownCommand(parent, word)
-  requireKnownCommand(command, rest)
+  return requireKnownCommand(command, rest)
 }
 
 function unknownCommand(parent: Command, word: string): StarlingError {

@@ -67,11 +67,7 @@ function helmOptionOf(option: string): string[] {
   const [name = ''] = option.split('=', 1)
   if (Object.hasOwn(helmFlags, name)) return [helmFlags[name] + option.slice(name.length)]
   if (withoutFlag.test(name)) return []
-  throw name.startsWith('-')
-    ? new StarlingError('USAGE', `Helm has no equivalent of ${name}`, {
-        hint: 'define a context with it, and pass --context',
-      })
-    : new StarlingError('USAGE', `unexpected argument ${name}`, {
-        hint: 'pass values with --set or --values',
-      })
+  throw new StarlingError('USAGE', `Helm has no equivalent of ${name}`, {
+    hint: 'define a context with it, and pass --context',
+  })
 }

@@ -25,10 +25,7 @@ interface Landmark {
   readonly template: string
 }
 
-/**
- * Resolves the cluster that kubectl selects with these options, without contacting it.
- * @throws StarlingError USAGE
- */
+/** Resolves the cluster that kubectl selects with these options, without contacting it. */
 export async function connect(
   namespace: string,
   options: readonly string[],

@@ -1,6 +1,7 @@
 import { version } from '../../base/system/version.ts'
 import { createNamespace, hasNamespace } from './namespace.ts'
-import { finishPause, pauseWarnings, reportPaused } from './pause.ts'
+import { finishPause, reportPaused } from './pause.ts'
+import { pauseWarnings } from './pause-warnings.ts'
 import type { HelmRelease, InstallFacts, InstallPlan } from './plan/facts.ts'
 import { retainLayersOf } from './plan/layer-values.ts'
 import { manualChanges } from './plan/manual-changes.ts'
@@ -112,7 +113,7 @@ export async function inspectAndPlan(
   const podsOf = async (planned: DaemonSetObject): Promise<PlannedPods> => {
     const staysPaused = isPausedByCommand(running) && !(isApplied && facts.endsPause)
     const effect = staysPaused ? 'stay paused' : podEffect(running, previous, planned)
-    const warnings = effect === 'stop' ? await pauseWarnings(session) : []
+    const warnings = effect === 'stop' && running ? await pauseWarnings(tools, running) : []
     return { image: planned.spec.template.spec.containers[0].image, effect, warnings }
   }
   await requirePermissions(tools, chartPermissions(isApplied ? objects : [], isNewNamespace))
@@ -228,7 +229,7 @@ async function rollOut(session: InstallerSession, facts: InstallFacts, plan: Ins
   const staysPaused = isPausedByCommand(agent) && !facts.endsPause
   if (agent && isPausedByCommand(agent) && !staysPaused) await removePausedNodeName(tools, agent)
   if (staysPaused || isPaused(plan.values))
-    return pods.length > 0 ? finishPause(session) : reportPaused(session)
+    return agent && pods.length > 0 ? finishPause(session, agent, pods) : reportPaused(session)
   const onStall = () => reportRestarts(session, pods)
   await verifyRollout(session, facts, plan, onStall).finally(onStall)
 }

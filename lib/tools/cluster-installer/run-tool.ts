@@ -19,6 +19,8 @@ export interface ToolOptions {
   readonly ignoresExitCode?: boolean
   /** Receives the complete error output, whatever the exit code. */
   readonly onStderr?: (text: string) => void
+  /** Passes the error output on immediately, so an error does not repeat it. */
+  readonly showsStderr?: boolean
 }
 
 /**
@@ -40,25 +42,36 @@ export async function runTool(
   // The exit code reports a program that ends without reading its input.
   child.stdin.on('error', () => {}).end(input)
   const name = basename(program)
+  if (options.showsStderr) child.stderr.on('data', (chunk) => process.stderr.write(chunk))
   const [[code], stdout, stderr] = await Promise.all([
     once(child, 'close'),
     readAtMost(child.stdout, maxOutputBytes),
-    readAtMost(child.stderr, maxOutputBytes),
+    options.showsStderr ? undefined : readAtMost(child.stderr, maxOutputBytes),
   ]).catch((cause: unknown) => {
     signal?.throwIfAborted()
-    const reasons: Readonly<Record<string, string>> = {
-      ENOENT: 'was not found in PATH; install it',
-      ABORT_ERR: `did not finish within ${timeoutMs / 1000} s; check the connection to the cluster`,
-    }
-    const reason = reasons[systemErrorCode(cause) ?? ''] ?? `cannot run (${systemErrorCode(cause)})`
-    throw new StarlingError('INSTALL_FAILED', `${name} ${reason}`, { cause })
+    if (systemErrorCode(cause) !== 'ABORT_ERR') throw startFailure(program, cause)
+    const message = `${name} did not finish within ${timeoutMs / 1000} s; check the connection to the cluster`
+    throw new StarlingError('INSTALL_FAILED', message, { cause })
   })
   signal?.throwIfAborted()
   options.onStderr?.(String(stderr))
   if (stdout !== undefined && (code === 0 || (options.ignoresExitCode && stdout.length > 0)))
     return stdout.toString()
+  throw options.showsStderr
+    ? new StarlingError('INSTALL_FAILED', `${name} failed`)
+    : toolFailure(name, String(stderr))
+}
+
+export function startFailure(program: string, cause: unknown): StarlingError {
+  const code = systemErrorCode(cause)
+  const reason = code === 'ENOENT' ? 'was not found in PATH; install it' : `cannot run (${code})`
+  return new StarlingError('INSTALL_FAILED', `${basename(program)} ${reason}`, { cause })
+}
+
+/** The error of a program that has printed this error output. */
+export function toolFailure(name: string, stderr: string): StarlingError {
   // Kubectl logs each of its retries before the error itself.
-  const lines = String(stderr)
+  const lines = stderr
     .split('\n')
     .filter((line) => !/^(?:[EWI]\d{4} |Use --debug|command terminated)/.test(line))
   const message = lines
@@ -66,5 +79,5 @@ export async function runTool(
     .replaceAll(/\s+/g, ' ')
     .trim()
     .replace(/^(?:error|starling): /i, '')
-  throw new StarlingError('INSTALL_FAILED', `${name}: ${message.slice(0, maxMessageLength)}`)
+  return new StarlingError('INSTALL_FAILED', `${name}: ${message.slice(0, maxMessageLength)}`)
 }

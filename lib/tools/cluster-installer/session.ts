@@ -30,11 +30,13 @@ export function findingLines(findings: readonly InstallFinding[]): string[] {
 
 /** The problems that stop a run. */
 export class InstallProblems extends StarlingError {
+  readonly problems: readonly InstallFinding[]
   readonly #lines: readonly string[]
 
   constructor(problems: readonly InstallFinding[]) {
     const lines = findingLines(problems)
     super('INSTALL_FAILED', lines.join('; '))
+    this.problems = problems
     this.#lines = lines
   }
 

@@ -4,6 +4,7 @@ import { type ClusterTarget, helmTargetOf } from './cluster-target.ts'
 import { ignoreKubercDefaults } from './kuberc.ts'
 import { type KubeObject, nameLabel } from './plan/objects.ts'
 import { runTool, type ToolOptions } from './run-tool.ts'
+import { type RunningTool, type StreamOptions, startTool } from './start-tool.ts'
 
 const pollIntervalMs = 1000
 /** In debug mode, Helm prints the values, which can contain credentials. Colours would change the text that is parsed. */
@@ -13,15 +14,13 @@ const plainHelmOutput = { HELM_DEBUG: 'false', HELM_COLOR: 'never' }
 export class ClusterTools {
   readonly namespace: string
   readonly #target: ClusterTarget
-  readonly #helm: ReturnType<typeof helmTargetOf>
-  readonly #signal: AbortSignal | undefined
+  /** Aborted by Ctrl-C. */
+  readonly signal: AbortSignal | undefined
 
-  /** @throws StarlingError USAGE */
   constructor(namespace: string, target: ClusterTarget, signal?: AbortSignal) {
     this.namespace = namespace
     this.#target = target
-    this.#helm = helmTargetOf(target)
-    this.#signal = signal
+    this.signal = signal
   }
 
   /** Tools for a step that must finish even after Ctrl-C. */
@@ -30,22 +29,22 @@ export class ClusterTools {
   }
 
   inNamespace(namespace: string): ClusterTools {
-    return new ClusterTools(namespace, this.#target, this.#signal)
+    return new ClusterTools(namespace, this.#target, this.signal)
   }
 
   get isInterrupted(): boolean {
-    return this.#signal?.aborted === true
+    return this.signal?.aborted === true
   }
 
   throwIfInterrupted(): void {
-    this.#signal?.throwIfAborted()
+    this.signal?.throwIfAborted()
   }
 
   run(program: string, args: readonly string[], options: ToolOptions = {}): Promise<string> {
-    return runTool(program, args, { ...options, signal: this.#signal })
+    return runTool(program, args, { ...options, signal: this.signal })
   }
 
-  /** The options with which kubectl and the plugin's script reach this cluster and namespace. */
+  /** The options with which kubectl reaches this cluster and namespace. */
   get kubectlOptions(): readonly string[] {
     return [...this.#target.options, `--namespace=${this.namespace}`]
   }
@@ -56,10 +55,23 @@ export class ClusterTools {
     return await this.run('kubectl', [...setup.options, ...args], { ...options, env })
   }
 
+  /** Starts kubectl with streams. @throws as `startTool` does */
+  async startKubectl(args: readonly string[], options: StreamOptions = {}): Promise<RunningTool> {
+    await using stack = new AsyncDisposableStack()
+    const { env, ...setup } = stack.use(await ignoreKubercDefaults(this.kubectlOptions))
+    const tool = stack.use(
+      await startTool('kubectl', [...setup.options, ...args], { ...options, env, signal: this.signal }),
+    )
+    const owned = stack.move()
+    return { ...tool, [Symbol.asyncDispose]: () => owned.disposeAsync() }
+  }
+
+  /** @throws StarlingError USAGE as `helmTargetOf` does */
   helm(args: readonly string[], input?: string): Promise<string> {
-    return this.run('helm', [...args, ...this.#helm.args, `--namespace=${this.namespace}`], {
+    const target = helmTargetOf(this.#target)
+    return this.run('helm', [...args, ...target.args, `--namespace=${this.namespace}`], {
       input,
-      env: { ...this.#helm.env, ...plainHelmOutput },
+      env: { ...target.env, ...plainHelmOutput },
     })
   }
 
@@ -121,6 +133,6 @@ export class ClusterTools {
   /** Waits between two polls. */
   async pause(): Promise<void> {
     await delay(pollIntervalMs)
-    this.#signal?.throwIfAborted()
+    this.signal?.throwIfAborted()
   }
 }

@@ -5,7 +5,7 @@ import type { PodObject } from './plan/objects.ts'
 import { isPodReady, type NodePod, nodeOf, podProblem } from './plan/rollout.ts'
 import { type InstallerSession, InstallProblems } from './session.ts'
 import type { ClusterTools } from './tools.ts'
-import { listNodes, waitForPods } from './wait-for-pods.ts'
+import { listNodesIfAllowed, waitForPods } from './wait-for-pods.ts'
 
 export const noNode: InstallFinding = {
   code: 'POD_REJECTED',
@@ -40,14 +40,16 @@ export async function waitForAgentsToStop({
 }: InstallerSession): Promise<InstallFinding[]> {
   for (const deadline = AbortSignal.timeout(timeoutMs); ; await tools.pause()) {
     const [nodes, pods] = await Promise.all([
-      listNodes(tools),
+      listNodesIfAllowed(tools),
       tools.listNamed<PodObject>('pods', 'starling'),
     ])
-    const withPod = new Set(pods.map(nodeOf))
-    const running = nodes.filter(({ name, isReady }) => isReady && withPod.has(name))
+    const withPod = new Set(pods.filter(({ status }) => status.phase !== 'Failed').map(nodeOf))
+    const running = nodes?.flatMap(({ name, isReady }) => (isReady && withPod.has(name) ? name : [])) ?? [
+      ...withPod,
+    ]
     const detail = "the pod does not stop, so it may write hosts.toml again; check the node's kubelet"
     if (running.length === 0 || deadline.aborted)
-      return running.map(({ name }) => ({ code: 'POD_FAILED', node: name, detail }))
+      return running.map((name) => ({ code: 'POD_FAILED', node: name, detail }))
     progress(`Pods still running: ${running.length}`)
   }
 }

@@ -1,4 +1,4 @@
-import { StarlingError } from '../../base/core/errors.ts'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { type NodeObject, readNode } from './plan/distribution.ts'
 import type { InstallFinding, KubeNode } from './plan/facts.ts'
 import type { DaemonSetObject, KubeEvent, KubeObject, PodObject } from './plan/objects.ts'
@@ -13,6 +13,13 @@ const retryMs = 20_000
 export async function listNodes(tools: ClusterTools): Promise<KubeNode[]> {
   return (await tools.list<NodeObject>('nodes')).map(readNode)
 }
+
+/** Undefined for an administrator of one namespace, who may pause and resume. All nodes then count as ready. */
+export const listNodesIfAllowed = (tools: ClusterTools): Promise<KubeNode[] | undefined> =>
+  listNodes(tools).catch((error: unknown) => {
+    if (!/forbidden/i.test(describeError(error))) throw error
+    return undefined
+  })
 
 export interface RolloutResult extends Pick<RolloutState, 'ready' | 'skipped'> {
   /** The problem of each node whose pod keeps failing, or has not become ready within the session's timeout. */
@@ -35,7 +42,7 @@ export async function waitForPods(
   onStall?: () => Promise<unknown>,
 ): Promise<RolloutResult> {
   const { tools } = session
-  let nodes = await listNodes(tools)
+  let nodes = (await listNodesIfAllowed(tools)) ?? []
   let failingSinceMs = new Map<string, number>()
   let events: readonly KubeEvent[] = []
   let sandboxErrors = new Map<string, string>()
@@ -61,7 +68,7 @@ export async function waitForPods(
     if (!isLate && nowMs - Math.max(best.atMs, reviewedMs) < retryMs) continue
     reviewedMs = nowMs
     await onStall?.()
-    nodes = await listNodes(tools)
+    nodes = (await listNodesIfAllowed(tools)) ?? []
     const earlier = events
     events = await tools.list<KubeEvent>('events', '--field-selector=type=Warning')
     sandboxErrors = recurringSandboxErrors(earlier, events)

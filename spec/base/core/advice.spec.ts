@@ -9,8 +9,8 @@ import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import { parseRegistries } from '../../../lib/base/config/registries-file.ts'
 import { advice, adviseFor, commandPattern } from '../../../lib/base/core/advice.ts'
 import { problemCatalog } from '../../../lib/base/core/problems.ts'
-import { createInstaller } from '../../../lib/tools/cli/installer/main.ts'
 import { createProgram } from '../../../lib/tools/cli/main.ts'
+import { createPlugin } from '../../../lib/tools/cli/plugin/program.ts'
 import { pluginCommands } from '../../../lib/tools/cli/plugin-commands.ts'
 import { projectDir } from '../../support/project.ts'
 
@@ -45,9 +45,7 @@ function assertPluginAccepts(line: string): void {
   const [name = ''] = words
   const [runner] = pluginCommands.get(name) ?? []
   assert.ok(runner, `the plugin has no command ${name}`)
-  if (runner === 'steps') assertParses(createProgram, ['plugin', ...words, '--step=a', '--id=a'])
-  else if (runner === 'script') assert.deepEqual(words, [name])
-  else assertParses(runner === 'installer' ? createInstaller : createProgram, words)
+  assertParses(runner === 'plugin' ? createPlugin : createProgram, words)
   for (const [, path = '', text = ''] of line.matchAll(/--set\S* '?([a-z][^=]*)=([^\s']*)/g)) {
     const value = parse(text.replace(/^\{(.+)\}$/, '[$1]'))
     if (value === null) assertChartHas(path)
@@ -98,7 +96,12 @@ function fixesInSources(): string[] {
       ? advice.set(
           parse(argument.replaceAll(/: (?!true|false|null)[a-z]\w*/g, ': /a').replace(/\[.+\]/, '[r.test]')),
         )
-      : advice[name as 'command'](argument.slice(1, -1).replaceAll(/\$\{.*?\}/g, '/a')),
+      : advice[name as 'command'](
+          argument
+            .slice(1, -1)
+            .replace(/\$\{option\}/, '--yes')
+            .replaceAll(/\$\{.*?\}/g, '/a'),
+        ),
   )
 }
 

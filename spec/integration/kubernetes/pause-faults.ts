@@ -24,13 +24,13 @@ export const pauseFaultTests = (helm: 'helm' | 'helm3') =>
       assert.doesNotMatch(output, /CHANGED_OUTSIDE_HELM/)
     })
 
-    step('names what a pause would break', async ({ cluster, plugin, script }) => {
+    step('names what a pause would break', async ({ cluster, plugin, withoutHelm }) => {
       const archive = join(cluster.dir, 'app.tar')
       await writeOciArchive(archive, [{ name: 'local.test/app:dev', image: await sleepingImage('app') }])
       await plugin(`import ${archive}`)
       await plugin('outage images.test --for 10m')
       assert.match(
-        await script('pause --dry-run'),
+        await withoutHelm('pause --dry-run'),
         /images\.test.*app:dev.*blocked\.test.*example\.com\/new/s,
       )
     })
@@ -47,7 +47,7 @@ export const pauseFaultTests = (helm: 'helm' | 'helm3') =>
         waiting,
       )
       for (const text of await lab.hosts()) assert.match(text, mirrorEntry)
-      assert.doesNotMatch(await lab.script('pause'), /POD_/)
+      assert.doesNotMatch(await lab.withoutHelm('pause'), /POD_/)
       await lab.assertPaused()
       for (const text of await lab.hosts()) assert.match(text, /blocked\.test/)
     })

@@ -1,7 +1,7 @@
 // A cluster whose release moves between the last release and the current code, beside continuous pulls.
 
 import assert from 'node:assert/strict'
-import { cp, writeFile } from 'node:fs/promises'
+import { cp, mkdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { after, before, it } from 'node:test'
 import { keptNamespace } from '../../../lib/base/core/kept-image.ts'
@@ -36,9 +36,9 @@ async function openLab(cluster: KubeCluster, tools: KubePrograms) {
   await cp(dirname(dirname(await builtBin())), next, { recursive: true, verbatimSymlinks: true })
   await stampVersion(next, readPackageFile().version, nextVersion)
   const alone = join(cluster.dir, 'alone')
-  await cp(join(next, 'bin', 'kubectl-starling'), join(alone, 'kubectl-starling'))
-  for (const name of ['node', 'helm'])
-    await writeFile(join(alone, name), '#!/bin/sh\nexit 127\n', { mode: 0o755 })
+  await mkdir(alone)
+  await symlink(join(next, 'bin', 'kubectl-starling'), join(alone, 'kubectl-starling'))
+  await writeFile(join(alone, 'helm'), '#!/bin/sh\nexit 127\n', { mode: 0o755 })
   const pluginIn = (bin: string) => `env PATH=${dirname(process.execPath)}:$PATH ${bin}/kubectl-starling`
   const kubectl = (...args: readonly string[]) => cluster.control.kubectl(...inStarling, ...args)
   const onNodes = (script: string) => Promise.all(nodes.map((node) => node.type('sh', '-c', script)))
@@ -48,8 +48,8 @@ async function openLab(cluster: KubeCluster, tools: KubePrograms) {
     kubectl,
     onNodes,
     plugin: (words: string) => shell(`${pluginIn(`${next}/bin`)} ${words} 2>&1`),
-    /** Runs the plugin's script without its package, Node.js and Helm. */
-    script: (words: string) => shell(`env PATH=${alone}:$PATH kubectl starling ${words} 2>&1`),
+    /** Runs the plugin without Helm. */
+    withoutHelm: (words: string) => shell(`env PATH=${alone}:$PATH kubectl starling ${words} 2>&1`),
     helmUpgrade: (options: string) =>
       shell(
         `helm upgrade starling ${next}/deploy/helm/starling -n starling --reset-then-reuse-values ${options}`,

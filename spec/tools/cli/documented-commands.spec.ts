@@ -4,7 +4,8 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { Command } from 'commander'
 import { createProgram } from '../../../lib/tools/cli/main.ts'
-import { commandReference, commandReferenceFile, helpOf } from '../../../scripts/command-reference.ts'
+import { helpOf } from '../../../lib/tools/cli/program.ts'
+import { commandReference, commandReferenceFile } from '../../../scripts/command-reference.ts'
 import { projectDir } from '../../support/project.ts'
 
 // The page on the catalog quotes signed texts that begin with "starling", which are no commands.

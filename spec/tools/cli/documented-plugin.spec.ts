@@ -2,19 +2,14 @@ import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { it } from 'node:test'
-import { pluginParsers, pluginScript, pluginScriptFile } from '../../../scripts/plugin-help.ts'
-import { pluginReference, pluginReferenceFile } from '../../../scripts/plugin-reference.ts'
+import { pluginParsers, pluginReference, pluginReferenceFile } from '../../../scripts/plugin-reference.ts'
 import { projectDir } from '../../support/project.ts'
 
-/** The plugin's script consumes these options itself. */
-const scriptOptions = ['--node', '--namespace', '-n', '--context', '--help']
+/** The plugin reads these options before those of a command. */
+const commonOptions = ['--node', '--namespace', '-n', '--context', '--help']
 
 it("the plugin's reference matches its help text", () => {
   assert.equal(readFileSync(pluginReferenceFile, 'utf8'), pluginReference(), 'run npm run docs:commands')
-})
-
-it("the help in the plugin's script is current", () => {
-  assert.ok(readFileSync(pluginScriptFile, 'utf8') === pluginScript(), 'run npm run docs:commands')
 })
 
 it('the manual uses only commands and options that the plugin has', () => {
@@ -29,7 +24,7 @@ it('the manual uses only commands and options that the plugin has', () => {
     const command = commands.find((known) => known.name === name)?.command
     if (command === undefined) return true
     const options = [command, ...command.commands].flatMap((each) => each.options)
-    const flags = [...scriptOptions, ...options.flatMap(({ long, short }) => [long, short])]
+    const flags = [...commonOptions, ...options.flatMap(({ long, short }) => [long, short])]
     return rest.match(/(?<= )--?[a-z][\w-]*/g)?.some((flag) => !flags.includes(flag))
   })
   assert.deepEqual(

@@ -53,6 +53,8 @@ for (const release of releasesWith('commands')) {
   describe(`compatibility with ${release}`, () => {
     const program = createProgram({ write: () => {}, note: () => {}, setExitCode: () => {} })
     for (const [path, usage] of Object.entries(readReleased<Record<string, Usage>>(release, 'commands'))) {
+      // Its steps are private to the plugin, which has to have the pods' version.
+      if (path.startsWith('starling plugin')) continue
       it(`keeps ${path} and its flags`, () => {
         const command = find(program, path)
         const now = usageOf(command)

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Command } from 'commander'
 import { createProgram } from '../../../lib/tools/cli/main.ts'
-import { helpOf, pathOf } from '../../../scripts/command-reference.ts'
+import { helpOf } from '../../../lib/tools/cli/program.ts'
+import { pathOf } from '../../../scripts/command-reference.ts'
 import { runCli } from './run-cli.ts'
 
 function allCommands(command: Command): Command[] {
@@ -51,8 +52,7 @@ describe('the help', () => {
       const text = helpOf(command)
       assert(command.description().length > 20, 'no description')
       assert.match(text, /\nExamples:\n {2}# .+\n {2}\$ (?:kubectl )?starling /)
-      // Users reach the plugin's steps through kubectl.
-      assert(text.includes(`$ ${pathOf(command).replace('starling plugin ', 'kubectl starling ')}`), text)
+      assert(text.includes(`$ ${pathOf(command)}`), text)
       for (const option of command.options) assert(option.description.length > 3, option.flags)
       assert.doesNotMatch(text, /default:\s(?:0|\d{4,})\)/, 'a default that only the code understands')
       for (const argument of command.registeredArguments)
@@ -92,12 +92,11 @@ describe('invalid usage', () => {
     [['stauts', '--help'], /Did you mean status\?/],
     [['peers', 'relase', 'a'], /Did you mean release\?.* starling peers --help$/],
     [['trust', 'init', '--dir=x', '--node=a', '--wrong'], / starling trust init --help$/],
-    [['plugin', 'remove', '--step=a', '--id=a'], / kubectl starling remove --help$/],
+    [['plugin', 'remove', '--step=a', '--id=a', 'app'], /; use the plugin of Starling \d/],
     [['pause'], / kubectl starling pause$/],
     [['rolback'], / kubectl starling rollback$/],
     [['upgrade'], / kubectl starling install;/],
     [['stop'], / kubectl starling pause;/],
-    [['installer', 'install', '--version', '1.2.3'], / kubectl starling install --help$/],
     [
       ['trust', 'init', '--dir', 'x', '--node', 'a=b=c'],
       /^starling: --node "a=b=c": .*NAME=address,address$/,

@@ -3,9 +3,10 @@ import { describe, it, type TestContext } from 'node:test'
 import { Command } from 'commander'
 import { nameLabel } from '../../../lib/tools/cluster-installer/plan/objects.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
-import { containerd, host, hostFacts, imageName, main, removalStep } from './fake-host.ts'
+import { containerd, host, hostFacts, main } from './fake-host.ts'
 import { onCluster } from './fake-kubernetes.ts'
 import { objectOf } from './fake-objects.ts'
+import { importedEverywhere, importedName, runWithSteps } from './fake-steps.ts'
 import { type Outcome, runInProcess, type Scene, typeAtPrompts } from './scene.ts'
 
 const restart = 'systemctl try-restart containerd'
@@ -24,6 +25,10 @@ const role = objectOf('ClusterRole', '', '', {
 })
 const afterNamespace = onCluster('uninstall', { objects: [role], countsTemporary: true })
 const rollback = onCluster('rollback', { installedBy: 'helm' })
+const pause = onCluster('pause', { installedBy: 'helm' })
+const resume = onCluster('resume', { installedBy: 'helm', isPaused: true })
+const removeImport: Scene = (t, ...options) =>
+  runWithSteps(t, importedEverywhere, 'remove', importedName, ...options)
 const workload = objectOf('Pod', 'app', 'app', {
   spec: { nodeName: 'a', containers: [{ name: 'app', image: 'app' }] },
   status: { containerStatuses: [{ name: 'app', imageID: fakeDigest('app') }] },
@@ -53,7 +58,6 @@ const dryRuns: readonly (readonly [string, Scene, string[], string[]])[] = [
   ],
   ['starling remove', host.remove, [], ['store/index.json']],
   ['starling spread', host.spread, [], ['spread-start']],
-  ['starling plugin remove', host.commitRemoval, ['--yes'], ['store/index.json']],
   ['kubectl starling install', onCluster('install'), ['--yes'], ['helm upgrade', 'Namespace starling']],
   ['kubectl starling install, as an upgrade', upgrade, ['--yes'], ['helm upgrade']],
   [
@@ -75,6 +79,9 @@ const dryRuns: readonly (readonly [string, Scene, string[], string[]])[] = [
     ['--yes'],
     ['patch starling-cleanup', 'ClusterRole starling.starling'],
   ],
+  ['kubectl starling pause', pause, ['--yes'], ['patch starling']],
+  ['kubectl starling resume', resume, ['--yes'], ['patch starling']],
+  ['kubectl starling remove', removeImport, ['--yes'], ['a: remove', 'record']],
   ['kubectl starling rollback', rollback, ['--yes'], ['helm upgrade']],
   ['kubectl starling repair', repair, ['--yes'], ['repair-start']],
 ]
@@ -95,6 +102,9 @@ const prompts: readonly (readonly [string, Scene, string, number, string])[] = [
     1,
     'ClusterRole starling.starling',
   ],
+  ['kubectl starling pause', pause, '--yes', 1, 'patch starling'],
+  ['kubectl starling resume', resume, '--yes', 1, 'patch starling'],
+  ['kubectl starling remove', removeImport, '--yes', 1, 'a: remove'],
   ['kubectl starling rollback', rollback, '--yes', 1, 'helm upgrade'],
   ['kubectl starling repair', repair, '--yes', 1, 'repair-start'],
 ]
@@ -110,10 +120,10 @@ function assertChanged({ changes, output }: Outcome, expected: readonly string[]
 
 /** The full names of the commands that have one of these options. */
 async function commandsWith(t: TestContext, ...flags: readonly string[]): Promise<Set<string>> {
-  const installer = await import('../../../lib/tools/cli/installer/main.ts')
+  const plugin = await import('../../../lib/tools/cli/plugin/main.ts')
   const parse = t.mock.method(Command.prototype, 'parseAsync', async () => {})
   await runInProcess(main, ['--help'])
-  await runInProcess(installer.main, ['installer', '--help'])
+  await runInProcess(plugin.main, ['install', '--help'])
   const namesIn = (command: Command, name = command.name()): string[] => [
     ...(command.options.some(({ long = '' }) => flags.includes(long)) ? [name] : []),
     ...command.commands.flatMap((child) => namesIn(child, `${name} ${child.name()}`)),
@@ -148,7 +158,7 @@ describe('--dry-run', () => {
 
 describe('a confirmation', () => {
   it('is tested here for every command that has one', async (t) => {
-    const tested = [...prompts.map(([command]) => command.split(',')[0]), 'starling plugin remove']
+    const tested = prompts.map(([command]) => command.split(',')[0])
     assert.deepEqual(new Set(tested), await commandsWith(t, '--yes', '--restart-containerd'))
   })
 
@@ -192,13 +202,6 @@ describe('a confirmation', () => {
     assertUnchanged(outcome, 1)
     assert.match(outcome.output, /--yes/)
   })
-
-  for (const options of [[], ['--yes'], ['--keep-image']])
-    it(`is ${options.length === 0 ? 'requested' : `skipped with ${options}`} by the plan that ends an import`, async (t) => {
-      const { output } = await host.planRemoval(t, ...options)
-      assert.match(output, /^exit 0$/m)
-      assert.equal(/^confirm$/m.test(output), options.length === 0)
-    })
 })
 
 describe('starling install', () => {
@@ -256,28 +259,6 @@ describe('starling uninstall', () => {
     it(`refuses a host ${title}`, async (t) => {
       t.mock.property(hostFacts, fact, false)
       assertUnchanged(await host.uninstall(t), 2)
-    })
-})
-
-describe("a pod's part of a removal", () => {
-  for (const option of ['--node=another', '--keep-image'])
-    it(`deletes nothing with ${option}`, async (t) => {
-      const outcome = await host.commitRemoval(t, option)
-      assertUnchanged(outcome)
-      assert.match(outcome.output, /^exit 0$/m)
-    })
-
-  for (const [title, name, options] of [
-    ['another image', 'registry.test/other:1', []],
-    ['an image that should stay', imageName, ['--keep-image']],
-  ] as const)
-    it(`rejects a plan that deletes ${title}`, async (t) => {
-      const { patchMessages } = await import('../../../lib/tools/cli/plugin/config-map.ts')
-      const { StepInput } = await import('../../../lib/images/import/cluster/messages.ts')
-      const plan = `a ${patchMessages(new StepInput(''), [{ name, revision: 1 }])}`
-      const outcome = await removalStep('commit', plan)(t, ...options)
-      assertUnchanged(outcome)
-      assert.match(outcome.output, /^rejected$/m)
     })
 })
 

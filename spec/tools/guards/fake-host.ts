@@ -4,7 +4,6 @@ import { once } from 'node:events'
 import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import { join, relative } from 'node:path'
-import { Readable } from 'node:stream'
 import { after, type TestContext } from 'node:test'
 import { readConfig } from '../../../lib/base/config/config-files.ts'
 import { version } from '../../../lib/base/system/version.ts'
@@ -168,16 +167,6 @@ async function withImport(): Promise<void> {
   await mkdir(at('store/ingest'))
 }
 
-/** A step of the plugin's `remove` inside a pod. */
-export function removalStep(step: string, messages: string): Scene {
-  async function prepare(t: TestContext): Promise<void> {
-    const stdin = Readable.from([Buffer.from(`${messages}end\n`)])
-    t.mock.getter(process, 'stdin', () => stdin)
-    await withImport()
-  }
-  return onHost(prepare, 'plugin', 'remove', imageName, `--step=${step}`, '--id=1', config)
-}
-
 export const host = {
   configure: onHost(fresh, 'configure', '--containerd', config),
   cleanup: onHost(configured, 'cleanup', `--pin-socket=${socket}`, config),
@@ -197,6 +186,4 @@ export const host = {
   uninstallServer: onHost(asServer, 'uninstall', '--restart-containerd'),
   remove: onHost(withImport, 'remove', imageName, config),
   spread: onHost(fresh, 'spread', imageName, '--output=json', `--socket=${opsSocket}`),
-  planRemoval: removalStep('plan', `a selected "${imageName}"\n`),
-  commitRemoval: removalStep('commit', ''),
 }

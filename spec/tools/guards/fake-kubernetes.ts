@@ -121,7 +121,7 @@ export class FakeKubernetes {
 
   /** Runs a command of `kubectl starling`. Its waits take no real time. */
   async run(t: TestContext, ...args: readonly string[]) {
-    const { main } = await import('../../../lib/tools/cli/installer/main.ts')
+    const { main } = await import('../../../lib/tools/cli/plugin/main.ts')
     const [cluster, now] = [this, performance.now.bind(performance)]
     let waitedMs = 0
     const mocks = [
@@ -142,7 +142,7 @@ export class FakeKubernetes {
         },
       ),
     ]
-    return runInProcess(main, ['installer', ...args]).finally(() => {
+    return runInProcess(main, args).finally(() => {
       for (const { mock } of mocks) mock.restore()
     })
   }
@@ -152,11 +152,6 @@ export class FakeKubernetes {
       const output = this.kubectl(args, options)
       this.#runTasks()
       return output
-    }
-    if (program.endsWith('/kubectl-starling')) {
-      this.commands.push(`script ${args.slice(0, 2).join(' ')} (${this.names('Pod').length})`)
-      options.onStderr?.('progress\nwarning: from the script\n')
-      return ''
     }
     // The only other program is the build, whose output may be empty.
     if (program !== 'helm') return mkdir(args[1] ?? '').then(() => '')
@@ -319,7 +314,7 @@ export class FakeKubernetes {
 }
 
 export function onCluster(
-  command: 'install' | 'uninstall' | 'rollback' | 'repair',
+  command: 'install' | 'uninstall' | 'rollback' | 'repair' | 'pause' | 'resume',
   setup: Setup = {},
 ): Scene {
   return async (t, ...options) => {

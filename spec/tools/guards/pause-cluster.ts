@@ -4,12 +4,12 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { pluginFile } from '../../support/fake-kubectl.ts'
+import { type FakePodState, fakeDaemonSet, fakeNode, fakePod, listOf } from '../../support/kube-objects.ts'
 import { runToEnd } from '../../support/processes.ts'
-import { findProgram } from '../../support/requirements.ts'
 import { scratchDir } from './scene.ts'
 
 /** The states of the pods on the nodes n0 and n1. */
-type Pods = readonly ('Running' | 'CrashLoopBackOff' | 'Terminating' | 'absent')[]
+type Pods = readonly (FakePodState | 'absent')[]
 export const pods = {
   healthy: ['Running', 'Running'],
   oneCrashing: ['Running', 'CrashLoopBackOff'],
@@ -33,33 +33,22 @@ const defaults = {
   config: '{}',
 }
 
-const podLines = (states: Pods) =>
-  states
-    .map((state, index) =>
-      state === 'absent' ? '' : `${state === 'Running' ? '' : 'un'}ready 0 p${index} n${index} 1 ${state}\n`,
-    )
-    .join('')
+const podsIn = (states: Pods) =>
+  states.flatMap((state, index) => (state === 'absent' ? [] : fakePod(`p${index}`, `n${index}`, state)))
 
 const kubectl = `#!/bin/sh
   cd "$(dirname "$0")"
   while [ "\${1#-}" != "$1" ]; do shift; done
   [ "$1" != "$(cat denied)" ] || { echo "Forbidden: cannot $1 resource" >&2; exit 1; }
   case $* in
-    annotate*) exec "$(cat templates)" "$@" ;;
-    *'"nodeName":null'*) echo resume >>changes; : >placement ;;
-    patch*) echo pause >>changes; echo "$*" >placement ;;
-    create*manifest*) echo create >>changes; touch task ;;
+    *'"nodeName":null'*) echo resume >>changes; echo running >state ;;
+    patch*) echo pause >>changes; echo paused >state ;;
+    create*) echo create >>changes; touch task ;;
     delete*) [ ! -e task ] || { echo delete >>changes; rm task; } ;;
-    *starling-cleanup*' pods '*) cat tasks ;;
-    get*' pods '*) if [ -s placement ]; then cat paused; else cat running; fi ;;
-    *starling-cleanup*=name) [ ! -e task ] || echo task ;;
-    *observedGeneration*) echo uid 1 2 1 ;;
-    *io/version*) echo starling uid 1.0.0 ;;
-    *apiVersion*) ;;
-    *nodeSelector*) cat placement ;;
-    *withdraws*) cat withdraws ;;
-    'get nodes'*) cat nodes ;;
-    'get secret'*) cat config ;;
+    'get daemonset starling-cleanup '*) [ ! -e task ] || echo '{"metadata": {}}' ;;
+    get*=starling-cleanup*) cat tasks ;;
+    'get nodes '* | 'get events '* | 'get secret '*) cat $2 ;;
+    get*) cat $(cat state)-$2 ;;
     exec*status*) cat health; exit 1 ;;
     exec*imports*) cat imports ;;
   esac`
@@ -70,16 +59,29 @@ export async function startPauseCluster(t: TestContext, given: Partial<typeof de
     ...defaults,
     ...given,
   }
+  const annotations = { 'starling/withdraws': String(withdraws) }
+  const responses = (state: string, states: Pods, desired: number, placement = {}) => {
+    const [daemonSet, revision] = fakeDaemonSet(desired, placement, { annotations })
+    return {
+      [`${state}-daemonsets`]: listOf(daemonSet),
+      [`${state}-pods`]: listOf(...podsIn(states)),
+      [`${state}-daemonsets,controllerrevisions,pods`]: listOf(daemonSet, revision, ...podsIn(states)),
+    }
+  }
+  const placement =
+    pausedBy === 'value'
+      ? { nodeSelector: { 'starling/paused': 'true' } }
+      : { nodeName: 'paused.starling.invalid' }
   const files = {
     ...texts,
-    placement: { '': '', command: 'paused.starling.invalid', value: '{"starling/paused":"true"}' }[pausedBy],
-    running: podLines(running),
-    paused: podLines(paused),
-    tasks: podLines(tasks),
+    ...responses('running', running, 2),
+    ...responses('paused', paused, 0, placement),
     ...(hasTask && { task: '' }),
-    nodes: `n0 True\nn1 ${deadNode === 'n1' ? 'Unknown' : 'True'}\n`,
-    withdraws: String(withdraws),
-    templates: 'health' in given ? (findProgram('kubectl') ?? '') : 'true',
+    state: pausedBy === '' ? 'running' : 'paused',
+    tasks: listOf(...fakeDaemonSet(2), ...podsIn(tasks)),
+    nodes: listOf(...['n0', 'n1'].map((name) => fakeNode(name, { isReady: name !== deadNode }))),
+    events: listOf(),
+    secret: JSON.stringify({ data: { 'config.yaml': btoa(texts.config) } }),
   }
   for (const [name, text] of Object.entries({ ...files, kubectl, changes: '' }))
     await writeFile(join(dir, name), text, { mode: 0o755 })

@@ -4,6 +4,7 @@ import { someOf } from '../../../base/core/some-of.ts'
 import type { BootFormat, BootOutput } from '../../cluster-installer/boot/output.ts'
 import { type CliContext, examples } from '../context.ts'
 import { printable } from '../output.ts'
+import { addCommand } from './commands.ts'
 
 interface Options {
   readonly namespace: string
@@ -23,15 +24,16 @@ const uses: Readonly<Record<BootFormat, string>> = {
 const replacementWarning =
   "warning: a change of a pool's user data can replace all of its nodes, also for each new key or address. Karpenter does that by itself, and a managed node group when you apply a new version of its launch template. Check the pool's disruption budgets first."
 
-export function addBootConfig(program: Command, context: CliContext): void {
-  program
-    .command('boot-config')
-    .description(
-      'Print the settings with which a new node pulls from the other nodes before its own Starling runs. The output contains a secret key, and is the same until you revoke it. Needs the chart value bootEntry.',
-    )
-    .usage('[options]')
-    .argument('[kubectl-option...]')
-    .option('-n, --namespace <name>', "Starling's namespace", 'starling')
+export function addBootConfig(
+  program: Command,
+  context: CliContext,
+  kubectlOptions: readonly string[],
+): void {
+  addCommand(
+    program,
+    'boot-config',
+    'Print the settings with which a new node pulls from the other nodes before its own Starling runs. The output contains a secret key, and is the same until you revoke it. Needs the chart value bootEntry.',
+  )
     .addOption(
       new Option(
         '--format <name>',
@@ -66,7 +68,7 @@ export function addBootConfig(program: Command, context: CliContext): void {
         ['kubectl starling boot-config --address 10.0.0.5', 'Use a server instead of the NodePort'],
       ),
     )
-    .action(async (kubectlOptions: readonly string[], options: Options) => {
+    .action(async (options: Options) => {
       const { runInstaller } = await import('./run.ts')
       const { parseBootAddress } = await import('../../cluster-installer/boot/address.ts')
       const { createBootConfig, revokeBootKeys } = await import('../../cluster-installer/boot/boot-config.ts')

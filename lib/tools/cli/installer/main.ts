@@ -1,263 +1,62 @@
-/** `starling installer`: the plugin's commands that change the release, and the steps that they run in pods. */
-import { resolve } from 'node:path'
-import { text } from 'node:stream/consumers'
-import { type Command, Option } from 'commander'
-import { parseReference } from '../../../base/core/reference.ts'
-import type { ClusterInstallOptions } from '../../cluster-installer/install.ts'
-import { type ChartValues, mergeValues } from '../../cluster-installer/plan/values.ts'
-import type { GivenValues } from '../../cluster-installer/release.ts'
-import type { InstallerSession } from '../../cluster-installer/session.ts'
-import { type CliContext, examples } from '../context.ts'
+/** `starling installer`: the commands that the installer and the chart run in pods. */
+import { json } from 'node:stream/consumers'
+import type { Command } from 'commander'
+import { saveHostProxy } from '../../../base/system/host-proxy-file.ts'
+import { hostRoot } from '../../cluster-installer/plan/task-pods.ts'
+import type { BootProbe } from '../../cluster-installer/pod/probe-boot.ts'
+import { type CliContext, defaultConfigFile } from '../context.ts'
 import { emptyProgram, runProgram } from '../program.ts'
-import { addBootConfig } from './boot-config.ts'
-import { addPodSteps } from './pod-steps.ts'
-import type { InstallerOptions } from './run.ts'
 
-interface ImageOptions {
-  readonly image?: string
-  readonly nodeImage?: string
-}
-
-interface Options extends InstallerOptions, ImageOptions {
-  readonly outputDir?: string
-  readonly dryRun?: 'server' | 'client'
-}
-
-interface PlanFlags extends InstallerOptions {
-  readonly dryRun?: true
-}
-
-export function createInstaller(context: CliContext): Command {
-  const program = emptyProgram(context, 'kubectl starling')
-  addInstall(program, context)
-  addUninstall(program, context)
-  addRollback(program, context)
-  addRepair(program, context)
-  addBootConfig(program, context)
-  addPodSteps(program, context)
-  // Otherwise `install --version 1.2.3`, a habit from Helm, would print the plugin's version and succeed without installing.
-  return program.enablePositionalOptions()
-}
+/** A survey reads from peers, which may be slow. */
+const repairTimeoutMs = 150_000
 
 /** Runs a command line that starts with `installer`. See `runProgram`. */
 export function main(argv: readonly string[], context: CliContext): Promise<void> {
   return runProgram(createInstaller(context), argv.slice(1), context)
 }
 
-/** The plugin passes kubectl's options as arguments, after `--`. */
-function addCommand(program: Command, name: string, description: string, awaited = 'the next node'): Command {
+export function createInstaller(context: CliContext): Command {
+  const program = emptyProgram(context, 'starling installer')
+  const step = (usage: string) => program.command(usage, { hidden: true })
+  const transfer = () => import('../../cluster-installer/pod/test-transfer.ts')
+  const config = async () =>
+    (await import('../../../base/config/config-files.ts')).readConfig(defaultConfigFile)
+
+  step('inspect <request>').action(async (request: string) => {
+    const { inspectNode } = await import('../../cluster-installer/pod/inspect.ts')
+    context.write(`${JSON.stringify(await inspectNode(hostRoot, JSON.parse(request)))}\n`)
+  })
+  step('copy-cas <certs-dir> <target>').action(async (certsDir: string, target: string) => {
+    const { copyHostCas } = await import('../../cluster-installer/pod/host-cas.ts')
+    for (const line of await copyHostCas(hostRoot, certsDir, target)) context.note(`warning: ${line}`)
+    const { readHostProxy } = await import('../../cluster-installer/pod/host-proxy.ts')
+    await saveHostProxy(target, await readHostProxy(hostRoot))
+  })
+  step('withdraw').action(async () => {
+    const { withdrawStoppedAgent } = await import('../../cluster-installer/pod/withdraw.ts')
+    await withdrawStoppedAgent(await config())
+  })
+  step('clean-node <request> <mounts>').action(async (request: string, mounts: string) => {
+    const { cleanNode } = await import('../../cluster-installer/pod/clean-node.ts')
+    await cleanNode(JSON.parse(request), JSON.parse(mounts))
+  })
+  step('add-test-image').action(async () =>
+    context.write(await (await transfer()).addTestImage(await config())),
+  )
+  step('pull-test-image <digest>').action(async (digest: string) => {
+    const { pullTestImage } = await import('../../cluster-installer/pod/test-pull.ts')
+    context.write(JSON.stringify(await pullTestImage(await config(), digest)))
+  })
+  step('probe-boot').action(async () => {
+    const { probeBootAddress } = await import('../../cluster-installer/pod/probe-boot.ts')
+    const probe = (await json(process.stdin)) as BootProbe
+    context.write(JSON.stringify(await probeBootAddress(await config(), probe)))
+  })
+  step('repair-step <action> <request>').action(async (action: string, request: string) => {
+    const { findNode } = await import('../find-node.ts')
+    const node = await findNode({}, repairTimeoutMs)
+    context.write(JSON.stringify(await node.admin(action, JSON.parse(request))))
+  })
+  step('remove-test-image').action(async () => (await transfer()).removeTestImage(await config()))
   return program
-    .command(name)
-    .description(description)
-    .usage('[options]')
-    .argument('[kubectl-option...]')
-    .option('-n, --namespace <name>', "Starling's namespace", 'starling')
-    .option('-y, --yes', 'do not prompt on a terminal')
-    .option('--timeout <duration>', `longest wait for ${awaited}`, '10m')
-}
-
-/**
- * Adds the options that set chart values.
- * @returns a function that checks them and reads standard input. Its result lets Helm parse them.
- */
-function addValueOptions(command: Command) {
-  const helmArgs: string[] = []
-  const forHelm = (flag: string) => (value: string) => helmArgs.push(`${flag}=${value}`)
-  command
-    .option('--node-image <reference>', 'mirror of the Node.js image (default tag: the tested version)')
-    .addOption(
-      new Option('--image <reference>', 'run an image from the Dockerfile instead').conflicts('nodeImage'),
-    )
-    .option('-f, --values <file>', 'chart values, which override detected ones', forHelm('--values'))
-    .option('--set <key=value>', 'a chart value, as in Helm', forHelm('--set'))
-    .option('--set-string <key=value>', 'a chart value as a string', forHelm('--set-string'))
-    .option('--set-json <key=json>', 'a chart value as JSON', forHelm('--set-json'))
-    .option('--set-file <key=file>', 'a chart value from a file', forHelm('--set-file'))
-  return async (options: ImageOptions) => {
-    const { parseValues } = await import('../../cluster-installer/release.ts')
-    const image = imageValues(options)
-    const input = helmArgs.includes('--values=-') ? await text(process.stdin) : undefined
-    return async ({ tools }: InstallerSession): Promise<GivenValues> => {
-      const { given, ...meaning } = await parseValues(tools, helmArgs, input)
-      return { given: mergeValues(given, image), ...meaning }
-    }
-  }
-}
-
-function addInstall(program: Command, context: CliContext): void {
-  const command = addCommand(
-    program,
-    'install',
-    "Inspect the nodes, show a plan, and install or upgrade Starling's Helm release. An upgrade keeps the release's values. Needs kubectl, and Helm 3.14 or later.",
-  )
-    .addOption(
-      new Option(
-        '--dry-run [mode]',
-        'stop after the plan, and print its values; client also skips the temporary pods',
-      )
-        .choices(['server', 'client'])
-        .preset('server'),
-    )
-    .option(
-      '--output-dir <directory>',
-      'write manifests for Flux, Argo CD, Fleet or kubectl apply -k instead of installing',
-    )
-  const readValues = addValueOptions(command)
-  command
-    .addHelpText(
-      'after',
-      examples(
-        ['kubectl starling install --context staging --dry-run', 'Check a cluster'],
-        ['kubectl starling install --output-dir infrastructure/starling', 'Install or upgrade through Git'],
-        ['kubectl starling install --node-image registry.example.com/node', 'Install without Docker Hub'],
-      ),
-    )
-    .action(async (kubectlOptions: readonly string[], options: Options) => {
-      const { runInstaller } = await import('./run.ts')
-      const { asComments } = await import('./text.ts')
-      const { planPrinter } = await import('./plan-printer.ts')
-      const { installOnCluster } = await import('../../cluster-installer/install.ts')
-      const { writeManifests } = await import('../../cluster-installer/write-manifests.ts')
-      const valuesIn = await readValues(options)
-      // The saved output of a dry run is a values file.
-      const isSaved = options.dryRun !== undefined && !process.stdout.isTTY
-      const output = isSaved
-        ? { ...context, write: (lines: string) => context.write(asComments(lines)) }
-        : context
-      await runInstaller(output, kubectlOptions, options, async (session) => {
-        const request: ClusterInstallOptions = {
-          ...(await valuesIn(session)),
-          dryRun: options.dryRun,
-          showPlan: planPrinter(session, context, options.dryRun !== undefined),
-        }
-        if (options.outputDir === undefined) await installOnCluster(session, request)
-        else await writeManifests(session, resolve(options.outputDir), request)
-      })
-    })
-}
-
-/** @throws StarlingError REFERENCE_INVALID */
-function imageValues({ image, nodeImage }: ImageOptions): ChartValues {
-  if (nodeImage !== undefined) {
-    parseReference(nodeImage)
-    return { image: { repository: '' }, program: { nodeImage } }
-  }
-  if (image === undefined) return {}
-  const { registry, repository, spelling, tag = '', digest = '' } = parseReference(image)
-  // Without a tag, the chart selects its own version instead of `latest`.
-  return {
-    image: {
-      repository: spelling ?? `${registry}/${repository}`,
-      tag: image.endsWith(`:${tag}`) ? tag : '',
-      digest,
-    },
-  }
-}
-
-function addUninstall(program: Command, context: CliContext): void {
-  const command = addCommand(
-    program,
-    'uninstall',
-    "Remove Starling's Helm release and its kept copies, and restore hosts.toml on every node. The cluster's keys, the pinned imports and the nodes' data stay, unless you add --purge.\n\nThis also works after the release or its namespace was deleted. If that release had another image, dataDir or placement than the defaults, pass those values again.",
-  )
-    .option(
-      '--purge',
-      "also delete the keys, all pins, the nodes' data, and the namespace if the installer created it; without a terminal, this needs --yes",
-    )
-    .option('--dry-run', 'stop after the plan')
-  const readValues = addValueOptions(command)
-  command
-    .addHelpText(
-      'after',
-      examples(
-        ['kubectl starling uninstall --purge --dry-run', 'List everything that a purge would delete'],
-        ['kubectl starling uninstall --purge', 'Remove Starling completely'],
-      ),
-    )
-    .action(
-      async (
-        kubectlOptions: readonly string[],
-        options: PlanFlags & ImageOptions & { readonly purge?: true },
-      ) => {
-        const { runInstaller } = await import('./run.ts')
-        const { removalText } = await import('./removal-text.ts')
-        const { uninstallFromCluster } = await import('../../cluster-installer/uninstall.ts')
-        const valuesIn = await readValues(options)
-        await runInstaller(context, kubectlOptions, options, async (session) =>
-          uninstallFromCluster(session, {
-            ...(await valuesIn(session)),
-            dryRun: options.dryRun === true,
-            purges: options.purge === true,
-            showPlan: (removal) => session.report(`\n${removalText(removal, options.namespace)}`),
-          }),
-        )
-      },
-    )
-}
-
-function addRollback(program: Command, context: CliContext): void {
-  addCommand(
-    program,
-    'rollback',
-    'Return to the previous version of Starling, with the settings that it last had. The plan shows the settings that would be lost. A paused Starling stays paused.',
-  )
-    .option('--to <version>', "another version in the release's history")
-    .option('--dry-run', 'stop after the plan')
-    .action(async (kubectlOptions: readonly string[], options: PlanFlags & { readonly to?: string }) => {
-      const { runInstaller } = await import('./run.ts')
-      const { rollbackText } = await import('./rollback-text.ts')
-      const { rollBackCluster } = await import('../../cluster-installer/rollback.ts')
-      await runInstaller(context, kubectlOptions, options, (session) =>
-        rollBackCluster(session, {
-          dryRun: options.dryRun === true,
-          version: options.to,
-          showPlan: (rollback) => session.report(`\n${rollbackText(rollback, options.namespace)}`),
-        }),
-      )
-    })
-}
-
-function addRepair(program: Command, context: CliContext): void {
-  addCommand(
-    program,
-    'repair',
-    "Restore the layers that containerd has discarded or skipped, for the images of all pods or for the named ones. A temporary pod in each workload's namespace downloads them with that workload's credentials, and runs none of its code.",
-    "an image's next data",
-  )
-    .usage('[options] [image...]')
-    .option('--dry-run', 'only list the images, bytes and pods')
-    .addHelpText(
-      'after',
-      examples(
-        ['kubectl starling repair --dry-run', 'List the images that lack layers'],
-        ['kubectl starling repair ghcr.io/shop/api', 'Repair the builds of one repository'],
-      ),
-    )
-    .action(async (words: readonly string[], options: PlanFlags) => {
-      const { runInstaller } = await import('./run.ts')
-      const { repairPlanText, repairSummary, unrepairedLines } = await import('./repair-text.ts')
-      const { repairCluster } = await import('../../cluster-installer/repair/repair.ts')
-      // The plugin joins each of kubectl's options with its value.
-      const kubectlOptions = words.filter((word) => word.startsWith('-'))
-      const images = words.filter((word) => !word.startsWith('-')).map((name) => parseReference(name))
-      await runInstaller(context, kubectlOptions, { ...options, usesHelm: false }, async (session) => {
-        let hadPlan = false
-        const result = await repairCluster(session, {
-          images,
-          dryRun: options.dryRun === true,
-          showPlan(incomplete) {
-            hadPlan = true
-            session.report(`\n${repairPlanText(incomplete)}`)
-          },
-        })
-        session.progress('')
-        for (const line of repairSummary(result, hadPlan)) session.report(line)
-        if (result.failed.length === 0) return
-        const { findAgent } = await import('../../cluster-installer/release.ts')
-        const agent = await findAgent(session.tools).catch(() => undefined)
-        const socket = agent?.metadata.annotations?.['starling/pin-socket']
-        for (const line of result.failed.flatMap((one) => unrepairedLines(one, socket))) context.note(line)
-        context.setExitCode(1)
-      })
-    })
 }

@@ -1,6 +1,7 @@
 import { adviseFor } from '../../../base/core/advice.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { parseDurationMs } from '../../../base/core/units.ts'
+import { helmTargetOf } from '../../cluster-installer/cluster-target.ts'
 import { connect } from '../../cluster-installer/connect.ts'
 import { findingLines, type InstallerSession } from '../../cluster-installer/session.ts'
 import { confirm } from '../confirm.ts'
@@ -32,6 +33,8 @@ export async function runInstaller(
     throw new StarlingError('USAGE', `invalid --timeout ${options.timeout}`, {
       hint: 'use a duration such as 10m',
     })
+  // An option that Helm lacks must fail before any request.
+  if (options.usesHelm !== false) helmTargetOf({ options: kubectlOptions, files: [] })
   const controller = new AbortController()
   const interrupt = () => controller.abort()
   for (const signal of signals) process.once(signal, interrupt)
@@ -59,7 +62,7 @@ export async function runInstaller(
       },
       async confirm(question, { isRequired } = { isRequired: false }) {
         if (options.yes || !(process.stdin.isTTY || isRequired)) return
-        if (await confirm(question)) return verify()
+        if (await confirm(question, controller.signal)) return verify()
         const fix = process.stdin.isTTY ? {} : { hint: 'to confirm without a terminal, add --yes' }
         throw new StarlingError('INSTALL_FAILED', 'cancelled; nothing was changed', fix)
       },

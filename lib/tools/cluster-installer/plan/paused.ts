@@ -4,7 +4,7 @@
 import type { DaemonSetObject } from './objects.ts'
 import type { ChartValues } from './values.ts'
 
-/** The same as in bin/kubectl-starling. */
+/** Kubernetes then stops all pods together, whatever their state. The node selector would not do, because it has a single owner. */
 export const pausedNodeName = 'paused.starling.invalid'
 export const pausedLabel = 'starling/paused'
 
@@ -16,6 +16,10 @@ export const withoutPauseLabel = <T>(selector: Readonly<Record<string, T>> | nul
 
 export const isPausedByCommand = (agent: DaemonSetObject | undefined): boolean =>
   agent?.spec.template.spec.nodeName === pausedNodeName
+
+/** Whether either kind of pause applies. */
+export const hasStoppedPods = (agent: DaemonSetObject): boolean =>
+  hasPauseLabel(agent) || isPausedByCommand(agent)
 
 /**
  * Whether the node selector pauses the release. If its DaemonSet exists, that decides: a patch can start such a pause, and

@@ -25,6 +25,8 @@ interface Task {
     readonly mountPath: string
     readonly readOnly: boolean
   }[]
+  /** Also mounts the agent's own volumes. */
+  readonly isLikeAgent?: boolean
   /** Replaces the agent's selector. */
   readonly nodeSelector?: Readonly<Record<string, string>>
 }
@@ -34,6 +36,18 @@ export function inspectionDaemonSet(agent: DaemonSetObject, request: InspectionR
     name: inspectionName,
     args: ['installer', 'inspect', JSON.stringify(request)],
     mounts: [hostMount],
+  })
+}
+
+/** Removes the mirror from hosts.toml, as a stopping agent does. */
+export function withdrawalDaemonSet(agent: DaemonSetObject): DaemonSetObject {
+  const { env } = agent.spec.template.spec.containers[0]
+  return taskDaemonSet(agent, {
+    name: cleanupName,
+    args: ['installer', 'withdraw'],
+    env,
+    mounts: [],
+    isLikeAgent: true,
   })
 }
 
@@ -176,6 +190,7 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
   const { metadata, spec: pod } = agent.spec.template
   const { image, imagePullPolicy, command, securityContext, volumeMounts = [] } = pod.containers[0]
   const isProgram = ({ name }: Named) => name === 'program' || name === 'program-parts'
+  const isShared = (volume: Named) => task.isLikeAgent === true || isProgram(volume)
   // Without requests, the pod also fits on a full node.
   const resources = { requests: { cpu: '0', memory: '0' }, limits: { memory: '256Mi' } }
   const common = {
@@ -223,7 +238,7 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
               args: task.args,
               env: task.env,
               volumeMounts: [
-                ...volumeMounts.filter(isProgram),
+                ...volumeMounts.filter(isShared),
                 ...task.mounts.map(({ path: _, ...mount }) => mount),
               ],
             },
@@ -236,7 +251,7 @@ function taskDaemonSet(agent: DaemonSetObject, task: Task): DaemonSetObject {
             },
           ],
           volumes: [
-            ...pod.volumes.filter(isProgram),
+            ...pod.volumes.filter(isShared),
             ...task.mounts.map(({ name, path }) => ({ name, hostPath: { path } })),
           ],
         },

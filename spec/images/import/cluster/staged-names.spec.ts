@@ -6,14 +6,11 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { it, type TestContext } from 'node:test'
 import { importArchive } from '../../../../lib/base/archive/import-archive.ts'
-import { keyOf } from '../../../../lib/base/archive/import-entries.ts'
 import { hostPlatform } from '../../../../lib/base/system/host-platform.ts'
 import { openWriter } from '../../../../lib/images/copies/writer.ts'
-import { formatMessage, StepInput } from '../../../../lib/images/import/cluster/messages.ts'
 import { discardStaged, stagingPlan } from '../../../../lib/images/import/cluster/stage.ts'
 import { stagedTag } from '../../../../lib/images/import/name-plan.ts'
-import { patchMessages } from '../../../../lib/tools/cli/plugin/config-map.ts'
-import { reportImport } from '../../../../lib/tools/cli/plugin/import-report.ts'
+import { finishImport } from '../../../../lib/tools/cli/plugin/steps/import-finish.ts'
 import { layoutConfig } from '../../../support/fixtures.ts'
 import { writeOciArchive } from '../../../support/oci-files.ts'
 import { buildImage } from '../../../support/oci-image.ts'
@@ -87,17 +84,14 @@ for (const pinned of [[], ['peer']])
       response.end(JSON.stringify([{ build, pinned, isPending: false, outdatedMs: -1 }])),
     )
     await once(node.listen(socket), 'listening')
-    const messages = [
-      patchMessages(new StepInput(''), [build]),
-      formatMessage('placement', { key: keyOf(build), nodes: ['peer'] }),
-      formatMessage('failed', 'apply'),
-    ]
-    await reportImport({
-      args: [],
-      options: { config: '', step: 'report', id: 'a', output: 'json' },
-      config: { ...config, ops: { ...config.ops, socket } },
-      context: { write() {}, note() {}, setExitCode() {} },
-      stdin: Readable.from([Buffer.from(`${messages.map((line) => `peer ${line}`).join('')}end\n`)]),
-    })
+    await finishImport(
+      { id: 'a', placed: [{ build, nodes: ['peer'] }], missed: ['peer'] },
+      {
+        config: { ...config, ops: { ...config.ops, socket } },
+        stdin: Readable.from([]),
+        note() {},
+        progress() {},
+      },
+    )
     assert.equal((await tags()).includes(stagedTag(name, 'a')), pinned.length === 0)
   })

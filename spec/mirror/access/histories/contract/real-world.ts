@@ -92,20 +92,11 @@ export async function startRealContract(bin?: string, labOptions = {}) {
         return void (await succeed('import', file, '--node', nameOf(lab.node(node))))
       if (outcome === 'interrupted') {
         // The plugin is killed after its first step.
-        const receive = [
-          'plugin',
-          'import',
-          '--step',
-          'receive',
-          '--config',
-          starling.configFile,
-          '--id',
-          `${archives}`,
-          file,
-        ]
+        const request = JSON.stringify({ id: `${archives}`, path: file })
+        const receive = ['plugin', 'receive', request, '--config', starling.configFile]
         // The archive is binary, and `runOrFail` passes only text.
         const command = ['-c', 'exec "$@" <"$0"', file, process.execPath, starling.bin, ...receive]
-        return assert.match((await runOrFail('sh', command)).stdout, /^exit 0$/m)
+        return assert.match((await runOrFail('sh', command)).stdout, /^\{"result":/m)
       }
       // The first archive is staged before the second is found to be truncated.
       await writeFile(`${file}.cut`, (await readFile(file)).subarray(0, 700))

@@ -1,49 +1,48 @@
 // The step of `kubectl starling import` that decides on the entries and their holders.
 
-import { type Build, type Entry, isBuild, keyOf, mergeEntries } from '../../../base/archive/import-entries.ts'
-import { StarlingError } from '../../../base/core/errors.ts'
-import { repairCommand } from '../../../base/core/import-record.ts'
-import { withWriter } from '../../../images/copies/writer.ts'
-import { importsClient } from '../../../images/import/cluster/client.ts'
-import { formatMessage, StepInput } from '../../../images/import/cluster/messages.ts'
-import { carrierOf } from '../../../images/import/cluster/stage.ts'
+import {
+  type Build,
+  type Entry,
+  isBuild,
+  keyOf,
+  mergeEntries,
+} from '../../../../base/archive/import-entries.ts'
+import type { NodeConfig } from '../../../../base/core/config.ts'
+import { StarlingError } from '../../../../base/core/errors.ts'
+import { repairCommand } from '../../../../base/core/import-record.ts'
+import { withWriter } from '../../../../images/copies/writer.ts'
+import { importsClient } from '../../../../images/import/cluster/client.ts'
+import { carrierOf } from '../../../../images/import/cluster/stage.ts'
 import {
   declareBuilds,
   missingEntries,
   placeBuilds,
   type SurveyedNode,
   withoutStaged,
-} from '../../../images/import/desired/placement.ts'
-import { readImageName } from '../image-arguments.ts'
-import { entriesIn, patchMessages } from './config-map.ts'
-import { declarePlaced, type PlacedBuild } from './import-progress.ts'
-import type { StepCall } from './step.ts'
+} from '../../../../images/import/desired/placement.ts'
+import { readImageName } from '../../image-arguments.ts'
+import { declarePlaced } from './import-progress.ts'
+import type { ImportChoices, StepRequests, StepResult } from './protocol.ts'
+import type { PodStep } from './step.ts'
 
-interface Planned {
-  /** The new entries of the ConfigMap. */
-  readonly added: readonly Entry[]
-  readonly placed: readonly PlacedBuild[]
+type Planned = StepResult<'plan'>
+
+export const planImport: PodStep<'plan'> = async (request, { config }) => {
+  const { choices, recorded } = request
+  const planned = await (choices.repair === true
+    ? planRestore(config, choices, recorded)
+    : planBuilds(config, request))
+  await declarePlaced(config, planned.placed)
+  return planned
 }
 
-/** On the receiving node: refuses the import, or declares its entries there and prints them for the other nodes. */
-export async function planImport(call: StepCall): Promise<void> {
-  const input = await StepInput.read(call.stdin)
-  const recorded = [...entriesIn(input, 'recorded').values()]
-  const { added, placed } = await (call.options.repair === true
-    ? planRestore(call, recorded)
-    : planBuilds(call, input, recorded))
-  await declarePlaced(call, placed)
-  call.context.write(patchMessages(input, added))
-  for (const { build, nodes } of placed)
-    call.context.write(formatMessage('placement', { key: keyOf(build), nodes }))
-}
-
-async function planBuilds(call: StepCall, input: StepInput, recorded: readonly Entry[]): Promise<Planned> {
-  const { config, options } = call
+async function planBuilds(
+  config: NodeConfig,
+  { choices, staged, recorded }: StepRequests['plan'],
+): Promise<Planned> {
   const client = importsClient(config.ops.socket)
-  const terms = { ...options, limits: config.diskLimits }
-  const staged = input.all('build')
-  const repaired = typeof options.repair === 'string' ? readImageName(options.repair) : undefined
+  const terms = { ...choices, limits: config.diskLimits }
+  const repaired = typeof choices.repair === 'string' ? readImageName(choices.repair) : undefined
   const names = new Set(repaired ? [repaired] : staged.map(({ name }) => name))
   const nodes = await client.survey([...names])
   const [own = [], ...others] = nodes.map(({ entries }) => entries)
@@ -58,7 +57,7 @@ async function planBuilds(call: StepCall, input: StepInput, recorded: readonly E
   const added =
     repaired === undefined
       ? declareBuilds(staged, terms, known, Date.now())
-      : declareBuilds(await repairedBuilds(call, repaired, nodes, recorded), terms, known, 0)
+      : declareBuilds(await repairedBuilds(config, repaired, nodes, recorded), terms, known, 0)
   const builds = await Array.fromAsync(added, async (build) => ({ build, ...(await client.spread(build)) }))
   const receiver = repaired ? undefined : config.node.name
   // Pulls and completed imports label their blobs, and staging does not.
@@ -68,14 +67,18 @@ async function planBuilds(call: StepCall, input: StepInput, recorded: readonly E
     return digests
   })
   const before = withoutStaged({ builds, nodes }, receiver, fresh)
-  const holders = placeBuilds(before.builds, before.nodes, { ...options, staged: receiver })
+  const holders = placeBuilds(before.builds, before.nodes, { ...choices, staged: receiver })
   return { added, placed: added.map((build, index) => ({ build, nodes: holders[index] ?? [] })) }
 }
 
 /** Returns the entries that the ConfigMap lacks, unchanged and with their present holders. `--node` limits them to one node's. */
-async function planRestore({ config, options }: StepCall, recorded: readonly Entry[]): Promise<Planned> {
+async function planRestore(
+  config: NodeConfig,
+  choices: ImportChoices,
+  recorded: readonly Entry[],
+): Promise<Planned> {
   const client = importsClient(config.ops.socket)
-  const sources = (await client.survey([])).slice(0, options.node === undefined ? undefined : 1)
+  const sources = (await client.survey([])).slice(0, choices.node === undefined ? undefined : 1)
   const known = sources.flatMap(({ entries }) => entries)
   const added = missingEntries(recorded, known)
   const builds = added.filter(isBuild)
@@ -87,7 +90,7 @@ async function planRestore({ config, options }: StepCall, recorded: readonly Ent
 
 /** Returns a name's builds, oldest first. Only the ConfigMap and the node that the operator chose can supply them. */
 async function repairedBuilds(
-  { config }: StepCall,
+  config: NodeConfig,
   name: string,
   nodes: readonly SurveyedNode[],
   recorded: readonly Entry[],

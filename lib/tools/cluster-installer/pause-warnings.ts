@@ -1,0 +1,85 @@
+// Everything that would stop working during a pause.
+
+import { parse } from 'yaml'
+import { ignoreErrors, succeeds } from '../../base/core/errors.ts'
+import { someOf } from '../../base/core/some-of.ts'
+import type { DaemonSetObject, PodObject, SecretObject } from './plan/objects.ts'
+import { isPodReady } from './plan/rollout.ts'
+import { secretOf } from './plan/task-pods.ts'
+import type { ClusterTools } from './tools.ts'
+
+/** A pod that hangs must not delay its own removal for long. */
+const timeoutsMs = { probe: 5000, report: 15_000 } as const
+const outageCodes = ['OUTAGE_DECLARED', 'REGISTRY_UNREACHABLE']
+const taintOption = '--startup-taint='
+
+/** These reports come from pods of any version. */
+interface Reports {
+  status: { nodes?: readonly { problems?: readonly { code: string; message: string }[] }[] }
+  imports: { imports?: readonly { name: string }[] }
+}
+
+/** The lines begin with `warning:`. */
+export async function pauseWarnings(tools: ClusterTools, agent: DaemonSetObject): Promise<string[]> {
+  const warnings = await Promise.all([pullWarnings(tools), settingWarnings(tools, agent)])
+  tools.throwIfInterrupted()
+  return warnings.flat().flatMap((text) => (text ? `warning: ${text}` : []))
+}
+
+async function respondingPod(tools: ClusterTools): Promise<string | undefined> {
+  const ready = (await tools.listNamed<PodObject>('pods', 'starling')).filter(
+    (pod) => isPodReady(pod) && pod.metadata.deletionTimestamp === undefined,
+  )
+  for (const { metadata } of ready.slice(0, 2)) {
+    const probe = ['logs', metadata.name, '--container=starling', '--tail=1']
+    if (await succeeds(tools.kubectl(probe, { timeoutMs: timeoutsMs.probe }))) return metadata.name
+  }
+  return undefined
+}
+
+async function pullWarnings(tools: ClusterTools): Promise<(string | false)[]> {
+  const pod = await respondingPod(tools)
+  async function read<Name extends keyof Reports>(
+    name: Name,
+    ...args: string[]
+  ): Promise<Reports[Name] | undefined> {
+    const options = { timeoutMs: timeoutsMs.report, ignoresExitCode: true }
+    const text = pod && (await tools.starling(pod, [name, ...args, '--output=json'], options).catch(() => ''))
+    return ignoreErrors(() => JSON.parse(text ?? '')) ?? undefined
+  }
+  const [status, imports] = await Promise.all([read('status', '--cluster'), read('imports')])
+  const outages = (status?.nodes ?? [])
+    .flatMap(({ problems }) => problems ?? [])
+    .flatMap(({ code, message }) => (outageCodes.includes(code) ? message : []))
+  const names = (imports?.imports ?? []).map(({ name }) => name)
+  return [
+    status === undefined && 'no pod reports on the registries; pulls will fail from any that is down',
+    ...[...new Set(outages)]
+      .slice(0, 5)
+      .map((message) => `pulls will fail while a registry is down: ${message}`),
+    imports === undefined && 'no pod lists the imports; nodes without a copy will not get them',
+    names.length > 0 && `nodes without a copy will not get the imports ${someOf(names, 20)}`,
+  ]
+}
+
+/** Reads the settings from the cluster, because the pods may be crashing. */
+async function settingWarnings(tools: ClusterTools, agent: DaemonSetObject): Promise<(string | false)[]> {
+  const name = secretOf(agent, 'config') ?? 'starling'
+  const secret = await tools.find<SecretObject>('secret', name).catch(() => undefined)
+  const text = secret?.data?.['config.yaml']
+  const config = ignoreErrors(() => parse(Buffer.from(text ?? '', 'base64').toString())) ?? {}
+  const blocksAll = config['disable-default-registry-endpoint'] || config['disable-default-endpoint']
+  const blocked = [config.blockedRegistries ?? [], blocksAll ? 'every mirrored registry' : []].flat()
+  const taint = agent.spec.template.spec.containers[0].args?.find((arg) => arg.startsWith(taintOption))
+  return [
+    text === undefined &&
+      `cannot read the settings in the Secret ${name}; blocked registries will stay blocked`,
+    blocked.length > 0 &&
+      `pulls will fail from these blocked registries, unless they have another endpoint: ${someOf(blocked, 20)}`,
+    taint !== undefined &&
+      `new nodes will keep the startup taint ${taint.slice(taintOption.length)}, and run no workloads`,
+    Boolean(config.transfer?.lazyPulls) && 'lazily started containers can get I/O errors',
+    Boolean(config.retainLayers) &&
+      'containerd will discard the layers of new pulls, so nodes cannot share those images after the pause',
+  ]
+}
