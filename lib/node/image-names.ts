@@ -1,3 +1,4 @@
+import { isMirrored } from '../base/core/cluster.ts'
 import { complete } from '../base/core/compose.ts'
 import type { PeerRpc } from '../base/core/messaging.ts'
 import type { TagRules } from '../base/core/settings.ts'
@@ -50,6 +51,14 @@ export function createImageNames(options: PeerNetworkOptions, parts: Parts) {
       log: log.child({ part: 'registry' }),
     }),
   )
-  const tags = createTags(options, complete(parts, { machineTags, tagRules, imageAccess }))
+  const tags = createTags(
+    options,
+    complete(parts, {
+      machineTags,
+      tagRules,
+      imageAccess,
+      isMirrored: (registry) => isMirrored(settings.current().mirrors, registry),
+    }),
+  )
   return { tagRules, machineTags, tagSource, imageAccess, tags }
 }

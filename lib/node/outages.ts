@@ -35,7 +35,7 @@ export type OutageOptions = Pick<
 interface Parts {
   readonly catalog: CatalogService
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings'>
-  readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong'>
+  readonly builds: Pick<ClusterBuilds, 'held' | 'choose' | 'chooseAmong' | 'mayChoose'>
   readonly notes: Pick<TagNotes, 'of' | 'isOwn'>
   readonly hints: Pick<OutageHints, 'declared'>
   readonly attempts: Pick<PullAttempts, 'refusalOf' | 'hasLaterSecret' | 'hasTriedAll'>
@@ -140,6 +140,7 @@ export function createOutages(
     isDeclared: (registry) => declarations.has(registry),
     newestOf: (name, digests) =>
       builds.chooseAmong(tagOf(name), digests, (digest) => (records.taggedMs(name, digest) ?? 0) / 1000),
+    mayChoose: (name) => builds.mayChoose(tagOf(name)),
     manifestUrls: (image, isReported) => decidingUrls(image, isReported, client, images.witnesses),
   })
   return { namespaces, declarations, followUses }

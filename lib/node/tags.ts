@@ -16,6 +16,7 @@ import { byDigest } from '../mirror/access/verdict.ts'
 import { withdrawalProblems } from '../mirror/access/withdrawal-problems.ts'
 import { FailedPulls } from '../mirror/activity/failed-pulls.ts'
 import { buildFacts } from '../mirror/admission/build-facts.ts'
+import { checkInOutage, createPredictions } from '../mirror/admission/predictions.ts'
 import { ReplacedBuilds } from '../mirror/admission/replaced-builds.ts'
 import { TagFacts } from '../mirror/admission/tag-facts.ts'
 import { ClusterBuilds } from '../mirror/tags/cluster-builds.ts'
@@ -35,6 +36,7 @@ import { StandaloneHost } from './standalone-host.ts'
 
 interface Parts extends Pick<PeerNetwork, 'catalog' | 'membership' | 'machineTags'> {
   readonly tagRules: (registry: string) => TagRules
+  readonly isMirrored: (registry: string) => boolean
   readonly imageAccess: Pick<PeerNetwork['imageAccess'], 'images' | 'settings' | 'checks' | 'withdrawals'>
 }
 
@@ -207,8 +209,24 @@ export function createTags(options: Options, parts: Parts): NodeTags {
       checkPart: (part, tag) => upstream.downloadFailed(part, tag),
     }),
   )
+  const predictions = createPredictions({
+    catalog,
+    images,
+    builds,
+    machineTags,
+    namespaces: outages.namespaces,
+    resolver: new TagFacts(
+      merge(stateless, { pulls: new TagPulls(new PullRecords(), clock), check: async () => checkInOutage }),
+    ),
+    settings: rules,
+    isMirrored: parts.isMirrored,
+    isHeld,
+    tagRules,
+    filter,
+    clock,
+  })
   const served = new ServedPulls({ records, catalog, images, health: upstream.health })
-  return complete(outages, {
+  return complete(merge(outages, predictions), {
     builds,
     resolver,
     newNodes,

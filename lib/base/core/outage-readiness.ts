@@ -8,6 +8,10 @@ export interface OutageReadiness extends TypeOf<typeof schema> {}
 
 export type ImageOutlook = Pick<TypeOf<typeof image>, 'reference' | 'inUse' | 'withoutRegistry'>
 
+/** Whether a pull of the tag would get another build, or be refused because of one. */
+export const isOutranked = (outlook: ImageOutlook['withoutRegistry']): boolean =>
+  outlook?.reason === 'tag-disputed' || outlook?.reason === 'older-build'
+
 /** The order is a wire format. */
 export const unlistedReasons = ['not-mirrored', 'loopback', 'excluded', 'no-holder'] as const
 
@@ -43,8 +47,7 @@ export function outageReadiness(
     const incomplete = outlooks.some((one) => one?.reason === 'namespaces')
       ? builds.find(({ inUse, withoutRegistry }) => inUse && withoutRegistry?.reason === 'incomplete')
       : undefined
-    const obstacle =
-      incomplete?.withoutRegistry ?? outlooks.find((one) => one?.reason !== 'tag-disputed') ?? outlooks[0]
+    const obstacle = incomplete?.withoutRegistry ?? outlooks.find((one) => !isOutranked(one)) ?? outlooks[0]
     if (outlooks.some((one) => one?.neededAtStartup)) counts.neededAtStartup += 1
     else if (!incomplete && outlooks.some((one) => one?.pullable)) counts.ready += 1
     else if (obstacle === undefined || outlooks.includes(undefined)) counts.unknown += 1

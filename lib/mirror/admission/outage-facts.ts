@@ -2,12 +2,11 @@ import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { describeError } from '../../base/core/errors.ts'
 import type { BlobName, MirrorEntry } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
-import type { ListPods, PodSandbox, ReadNamespace } from '../../base/core/pods.ts'
+import type { ListPods, PodFacts, PodSandbox, ReadNamespace } from '../../base/core/pods.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { upTo, within } from '../../base/system/within.ts'
 import type { LimitedPulls } from '../access/limited-pulls.ts'
 import type { OpenImages } from '../access/open-images.ts'
-import type { ImageAccess } from '../access/rules/image-access.ts'
 import { podsWithoutServerError } from '../access/rules/pull-errors.ts'
 import { listingMs, type PulledName } from '../access/rules/pulling-pods.ts'
 import type { SilentRegistries } from '../access/silent-registries.ts'
@@ -33,6 +32,13 @@ export interface UseRecords {
   taggedMs(name: PulledName, digest: Digest): number | undefined
 }
 
+/** The facts from the API server, which a caller with many predictions reads only once. By default, each prediction reads them. */
+export interface PodScene {
+  /** The node's present pods. One that names the image without a record blocks it. */
+  readonly pods?: readonly PodFacts[]
+  readonly readNamespace?: ReadNamespace
+}
+
 export interface OutageFactsOptions {
   readonly images: Pick<OpenImages, 'accessOf' | 'withdrawalOf' | 'hostsOf'>
   readonly records: UseRecords
@@ -43,6 +49,8 @@ export interface OutageFactsOptions {
   readonly choose: (name: PulledName) => Promise<Digest | undefined>
   /** The newest of these builds that a pull on this node can complete. Never rejects. */
   readonly newestOf: (name: PulledName, builds: readonly Digest[]) => Promise<Digest | undefined>
+  /** Whether the settings let `newestOf` choose among the builds of a name. */
+  readonly mayChoose: (name: PulledName) => boolean
   readonly silence: Pick<SilentRegistries, 'find' | 'isDown'>
   readonly limits: Pick<LimitedPulls, 'areLimited'>
   readonly isDeclared: (registry: string) => boolean
@@ -111,45 +119,75 @@ export class OutageFacts {
     return gather(admit(pull), this.#sources(name, test))
   }
 
+  /** Returns the same decisions for a node on which this pod waits, and whose registry is down. */
+  assuming(pod: PodFacts, scene: PodScene, log: Logger): Pick<OutageFacts, 'authorize'> {
+    const { listPods, readNamespace } = this.#options
+    return new OutageFacts({
+      ...this.#options,
+      listPods: listPods && (async () => [...(scene.pods ?? (await listPods())), pod]),
+      readNamespace: scene.readNamespace ?? readNamespace,
+      silence: { find: async () => undefined, isDown: async () => true },
+      failsForContainerd: async () => true,
+      hasTriedAll: async () => true,
+      manifestUrls: async () => [],
+      limits: { areLimited: async () => false },
+      log,
+    })
+  }
+
   /**
-   * Predicts a pull in an outage that no operator has declared, by a pod like one that has run the image. The result is open for the
-   * reason `namespaces` if only such a pod gets the image. Never waits.
+   * Like `assuming`, for a pod of a user that has run only this build, if any has. It ignores a declaration, and never waits.
+   * @param clusterBuild see `ClosedFacts`
    */
-  inOutage(image: HeldImage, hasSecondEntry: boolean): ImageAccess {
-    const { records, audience, hasNoEndpoint, hasNeverResponded } = this.#options
+  inOutage(
+    image: HeldImage,
+    entry: MirrorEntry | undefined,
+    clusterBuild: Digest | undefined,
+  ): OutageDecision {
+    const { records, audience, hasNeverResponded, mayChoose } = this.#options
     const { registry, digest } = image
-    const standing = this.#standingOf(image)
-    const { access } = standing
-    // Without containerd's CA or proxy, Starling cannot confirm every kind of outage.
-    if (access.isOpen || (access.reason === 'unverified' && !hasNeverResponded(registry))) return access
-    const build = { digest, taggedMs: 0, isPrivate: true, isWithdrawn: standing.withdrawal !== undefined }
-    const facts: ClosedFacts = {
+    const local = this.#localFacts(image)
+    const pod = 'a new pod'
+    return assume(admit(this.#pullOf(image, entry, false, false)), {
+      ...local,
       anyBuild: () => (audience() === 'all' || records.hasRun(image) ? digest : undefined),
-      clusterBuild: () => digest,
-      ownBuilds: () => [],
-      standing: () => standing,
+      clusterBuild: () => clusterBuild,
       clients: () => ({
-        waiting: ['any'],
+        waiting: [pod],
         namespaces: [],
         isRefresh: false,
         haveSeveralSecrets: false,
         haveAllFailed: false,
       }),
-      users: () => [{ pod: 'any', waiter: 'any', ran: [build], wanted: [build], newest: build }],
+      users: () => {
+        const ran = [this.#buildOf(image, digest)]
+        const newest = mayChoose(image) ? ran[0] : undefined
+        return [{ pod, waiter: pod, ran, wanted: ran, newest }]
+      },
       hasNodeCredentials: () => false,
       hasCredentials: () => true,
       silence: () => undefined,
       podsWithoutServerError: () => undefined,
-      isDown: () => true,
-      hasNeverResponded: () => hasNeverResponded(registry),
+      // Without containerd's CA or proxy, Starling cannot confirm every kind of outage.
+      isDown: () => local.standing(digest).access.reason !== 'unverified' || hasNeverResponded(registry),
       failsForContainerd: () => true,
       respondsToContainerd: () => false,
       hasTriedAll: () => true,
       areLimited: () => false,
+    })
+  }
+
+  /** The facts that need neither the registry nor the API server. */
+  #localFacts(name: PulledName): Pick<ClosedFacts, 'ownBuilds' | 'standing' | 'hasNeverResponded'> {
+    const { records, held, hasNeverResponded } = this.#options
+    return {
+      ownBuilds: () =>
+        (isDigest(name.reference) ? [] : held(name))
+          .filter((digest) => records.isOwn(name, digest) && records.hasRun({ ...name, digest }))
+          .map((digest) => this.#buildOf(name, digest)),
+      standing: (digest) => this.#standingOf({ ...name, digest }),
+      hasNeverResponded: () => hasNeverResponded(name.registry),
     }
-    const entry = hasSecondEntry && !hasNoEndpoint(registry) ? 'second' : undefined
-    if (assume(admit(this.#pullOf(image, entry, false, false)), facts).state !== 'served') return access
-    return { isOpen: true, reason: audience() === 'all' ? 'public-during-outage' : 'namespaces' }
   }
 
   #pullOf(
@@ -183,17 +221,12 @@ export class OutageFacts {
       return listing
     }
     return {
+      ...this.#localFacts(name),
       anyBuild: () =>
         options.audience() === 'all'
           ? options.held(name)[0]
           : records.buildsIn(name).find((digest) => isNamed(digest) && records.hasRun(imageOf(digest))),
       clusterBuild: () => options.choose(name),
-      ownBuilds: () =>
-        records
-          .buildsIn(name)
-          .filter((digest) => records.isOwn(name, digest) && records.hasRun(imageOf(digest)))
-          .map((digest) => this.#buildOf(name, digest)),
-      standing: (digest) => this.#standingOf(imageOf(digest)),
       clients: async () => clientsOf(await pullers(), name),
       users: async (isVerified) => {
         const [users, builds] = [usersAmong(await pullers()), records.buildsIn(name)]
@@ -226,7 +259,6 @@ export class OutageFacts {
         )?.map(podName)
       },
       isDown: (digest) => silence.isDown(imageOf(digest), test !== undefined),
-      hasNeverResponded: () => options.hasNeverResponded(name.registry),
       failsForContainerd: () => options.failsForContainerd(name),
       respondsToContainerd: async () => (await upTo(promptMs, options.failsForContainerd(name))) === false,
       hasTriedAll: () => options.hasTriedAll(name),

@@ -93,7 +93,9 @@ export function isSharedTag(
 }
 
 /** Resolves references by the rules for tags, exclusions and private images. Resolving a tag may first read its manifest. */
-export function createReferences(options: ReferencesOptions) {
+export function createReferences(
+  options: Omit<ReferencesOptions, 'access'> & { readonly access: Pick<RequestAccess, 'refusal'> },
+) {
   const { catalog, access, filter, clock, log, metrics } = options
   const { builds, resolver } = options.tags
   const pulls = new ExcludedPulls(filter, clock)

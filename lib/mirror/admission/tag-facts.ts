@@ -17,7 +17,7 @@ import type { TagNotes } from '../tags/tag-notes.ts'
 import type { TagPulls } from '../tags/tag-pulls.ts'
 import { admit } from './admit.ts'
 import type { LastPull, OpenFacts, PublicBasis, TagDecision } from './facts.ts'
-import { type FactSources, gather } from './questions.ts'
+import { assume, type FactSources, gather } from './questions.ts'
 import { detailOf } from './reasons.ts'
 
 export interface TagFactsOptions {
@@ -110,6 +110,36 @@ export class TagFacts {
     }
   }
 
+  /**
+   * Whether the cluster would resolve the tag after this check, without waiting for anything.
+   * @param build the cluster's choice
+   */
+  predict(name: TagName, entry: MirrorEntry | undefined, build: Digest, check: TagCheck): boolean {
+    const { builds, isUnrestricted } = this.#options
+    const held = builds.held(name)
+    const pull = {
+      isOpen: true,
+      entry,
+      held,
+      isUnrestricted: isUnrestricted(name),
+      isPull: false,
+      mayRetry: false,
+    } as const
+    const decision = assume(admit(pull), {
+      isImport: () => builds.imports(name).includes(build),
+      publicBy: () => this.#publicBy(name, build),
+      lastPull: () => ({}),
+      check: () => check,
+      firstCheck: () => check,
+      recheck: () => check,
+      hasPage: () => false,
+      hasTimedOut: () => false,
+      hasTriedAll: () => true,
+      isWithdrawn: () => this.#isWithdrawn(name, build, check),
+    })
+    return decision.basis !== 'registry'
+  }
+
   /** Records the decision for a pull. Without one, the pull is left to the registry for another reason. */
   record(name: TagName, decision?: RecordedTag): void {
     const { notes, pulls, hasOtherMirror, isUnrestricted, clock, metrics } = this.#options
@@ -140,7 +170,7 @@ export class TagFacts {
     only: readonly Digest[],
     startCheck: () => Promise<TagCheck>,
   ): Promise<ResolvedTag> {
-    const { builds, pulls, attempts, recheck, hasPage, isWithdrawn, isUnrestricted } = this.#options
+    const { builds, pulls, attempts, recheck, hasPage, isUnrestricted } = this.#options
     const pulled = pulledNameOf(name)
     // To choose among the cluster's builds, the node must read their manifests and configurations from peers. That is unnecessary if
     // the registry confirms the tag, so the choice starts only when it is needed.
@@ -173,11 +203,7 @@ export class TagFacts {
       hasPage: (result) => hasPage?.(name.registry, result) === true,
       hasTimedOut: () => attempts?.hasTimedOut(pulled) === true,
       hasTriedAll: (endsAtPage) => attempts?.hasTriedAll(pulled, endsAtPage) ?? true,
-      isWithdrawn: async (result) => {
-        const { digest } = await choose()
-        const isPulled = digest !== undefined && this.#publicBy(name, digest) !== 'import'
-        return isPulled && isWithdrawn?.(name, digest, result) === true
-      },
+      isWithdrawn: async (result) => this.#isWithdrawn(name, (await choose()).digest, result),
     }
     const held = only.length === 0 ? only : builds.held(name)
     const [isPull, mayRetry] = [!isPassive, attempts !== undefined]
@@ -230,6 +256,11 @@ export class TagFacts {
         : entry !== undefined && check.state === pull.check?.state
     if (!isStillUnavailable || !isSameBuild) return {}
     return { hasDownloadFailed: true, acceptsOldBuild: isAccepted }
+  }
+
+  #isWithdrawn(name: TagName, digest: Digest | undefined, check: TagCheck): boolean {
+    const isWithdrawn = digest !== undefined && this.#options.isWithdrawn?.(name, digest, check) === true
+    return isWithdrawn && this.#publicBy(name, digest) !== 'import'
   }
 
   #publicBy(name: TagName, digest: Digest | undefined): PublicBasis | undefined {

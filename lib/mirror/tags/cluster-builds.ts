@@ -68,10 +68,15 @@ export class ClusterBuilds {
     among: readonly Digest[],
     rank: (digest: Digest) => number,
   ): Promise<Digest | undefined> {
+    if (!this.mayChoose(name)) return undefined
     const { all } = this.#searches(name, {})
-    if (!all.majority && this.held(name).length > 1) return undefined
     const options = { ...all, among, rank, majority: true }
     return chosen(await this.#options.machineTags.find(name, options), options).digest
+  }
+
+  /** False if `disputedTags` refuses the tag. */
+  mayChoose(name: TagName): boolean {
+    return this.#options.tagRules(name.registry).disputed === 'majority' || this.held(name).length <= 1
   }
 
   /** Like `choose`, but never waits. See `MachineTags.known`. */

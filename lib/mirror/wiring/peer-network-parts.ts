@@ -22,6 +22,7 @@ import type { ImageAccessService } from '../access/service.ts'
 import type { LoadNetwork } from '../activity/cluster-load.ts'
 import type { FailedPulls } from '../activity/failed-pulls.ts'
 import type { OutageFacts } from '../admission/outage-facts.ts'
+import type { Predictions } from '../admission/predictions.ts'
 import type { TagServices } from '../admission/references.ts'
 import type { FlightMemory } from '../flights/options.ts'
 import type { FlightsService } from '../flights/service.ts'
@@ -72,7 +73,7 @@ export interface PeerNetworkOptions {
   readonly registry: Pick<RegistryService, 'setSource' | 'inspect'>
 }
 
-export interface NodeTags extends TagServices {
+export interface NodeTags extends TagServices, Predictions {
   readonly newNodes: NewNodeTags
   readonly notes: TagNotes
   readonly failures: FailedPulls

@@ -25,6 +25,7 @@ export interface Authorization {
     | 'namespaces'
     | 'any-pod'
     | 'blocked'
+    | 'no-credentials'
     | 'policy'
     | 'unserved'
     | 'waiting'
@@ -217,6 +218,12 @@ function authorizedPlan(
       return {
         outcome: 'fails',
         verdict: `${cause}, and another pod blocks this private image here`,
+        fix,
+      }
+    case 'no-credentials':
+      return {
+        outcome: 'fails',
+        verdict: `${cause}, and the last pull of this private image here had no credentials`,
         fix,
       }
     case 'waiting':

@@ -122,10 +122,10 @@ export async function explainPrivate(
   if (reason === 'import-not-shared') return result('warning', who, 'not-requested', publishingFix(name))
   const hasSecondEntry = access?.hasSecondEntry?.(registry) === true
   const image = held !== null && isDigest(held) ? { ...name, digest: held } : undefined
-  const inOutage = image && tags.namespaces.inOutage(image, hasSecondEntry)
+  const inOutage = image && tags.predictBuild(image)
   const isDeclared = tags.declarations.has(registry)
-  if (image && tags.failures.lacksManifest(image) && !(isDeclared && inOutage?.isOpen))
-    return result('bad', who, 'unserved', unservedManifestFix(registry, inOutage?.isOpen === true))
+  if (image && tags.failures.lacksManifest(image) && !(isDeclared && inOutage?.isServed))
+    return result('bad', who, 'unserved', unservedManifestFix(registry, inOutage?.isServed === true))
   if (isAlone && inOutage?.reason === 'public-during-outage')
     return result('warning', `${anyPod}: ${proofs['no-endpoint']}`, 'any-pod')
   if (isAlone && inOutage?.reason === 'namespaces')
@@ -149,7 +149,7 @@ export async function explainPrivate(
     return { ...result('warning', text, 'namespaces'), outage }
   }
   if (waiting?.state === 'no-credentials')
-    return { ...result('bad', who, 'blocked', adviceOn(name, waiting)), outage }
+    return { ...result('bad', who, 'no-credentials', adviceOn(name, waiting)), outage }
   const isBlocked = waiting !== undefined && 'pod' in waiting
   if (isBlocked && (isFailing || waiting.state === 'not-failing'))
     return { ...result('bad', who, 'blocked', adviceOn(name, waiting)), outage }

@@ -1,4 +1,3 @@
-import { offerFilter, resolveTagsOf } from '../../base/config/tag-policy.ts'
 import { hasOutageException } from '../../base/core/access-policy.ts'
 import { advice } from '../../base/core/advice.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
@@ -8,9 +7,9 @@ import { createLru } from '../../base/core/lru.ts'
 import type { ImageView, NodeView, Page } from '../../base/core/ops-view.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
 import { upTo } from '../../base/system/within.ts'
-import { type ImageAccess, imageAccess } from '../../mirror/access/rules/image-access.ts'
+import { imageAccess } from '../../mirror/access/rules/image-access.ts'
 import type { HeldImage } from '../../mirror/access/verdict.ts'
-import { isSharedTag } from '../../mirror/admission/references.ts'
+import type { BuildPrediction } from '../../mirror/admission/predictions.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { remedyOf } from './outage-remedy.ts'
 import { nameOf, PullParts } from './pull-parts.ts'
@@ -55,6 +54,7 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
     return `only the registry resolves this tag; pull by digest, or ${advice.set({ resolveTags: 'current' })}`
   },
   'tag-disputed': 'nodes hold different images under this tag; pull by digest, or see disputedTags',
+  'older-build': 'a pod has run a newer build of the tag, which this node has',
   'manifest-unserved':
     'its pull fails here, because its registry resolves the name but does not serve the manifest, which counts as no outage',
   'no-holder': 'no live node holds it',
@@ -92,7 +92,7 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
       if (clock.monotonicMs() > endMs) return
       tracked.set(nameOf(image), image)
       await learnEvidence(image, network)
-      if (accessInOutage(image, network, sources).isOpen) await parts.read(image, network)
+      if (network.tags.predictBuild(image).isServed) await parts.read(image, network)
     })
   }
 
@@ -119,9 +119,10 @@ export function withOutageOutlook(views: ImageViews, sources: OutlookSources): I
     return (item) => {
       const image = heldImageOf(item)
       if (!isExamined(item, total) && !item.local && !tracked.has(nameOf(image))) return item
-      const access = accessInOutage(image, network, sources)
+      const access = network.tags.predictBuild(image)
       if (isLongList(total) && access.reason === 'unverified' && !learnedMs.has(nameOf(image))) return item
-      let obstacle = access.isOpen ? obstacleOf(item, network, sources) : access.reason
+      let obstacle: Outlook['reason'] | undefined = access.isServed ? undefined : access.reason
+      if (item.wholeCount === 0) obstacle ??= 'incomplete'
       const isComplete =
         obstacle === undefined &&
         (parts.isComplete(image, network) ?? (item.local && item.wholeCount ? true : undefined))
@@ -182,11 +183,8 @@ const isExamined = ({ kept, running }: ImageView, total: number) => !isLongList(
 const hasSecondEntry = ({ registry }: HeldImage, { settings }: OutlookSources) =>
   settings.current().access?.hasSecondEntry?.(registry) === true
 
-const accessInOutage = (image: HeldImage, { tags }: PeerNetwork, sources: OutlookSources) =>
-  tags.namespaces.inOutage(image, hasSecondEntry(image, sources))
-
 /** The cluster serves a private image only in an outage, and a registry that still resolves its name is not down. */
-const needsDeclaration = (image: HeldImage, { reason }: ImageAccess, { tags }: PeerNetwork) =>
+const needsDeclaration = (image: HeldImage, { reason }: BuildPrediction, { tags }: PeerNetwork) =>
   (reason === 'namespaces' || reason === 'public-during-outage') &&
   tags.failures.lacksManifest(image) &&
   !tags.declarations.has(image.registry)
@@ -201,44 +199,4 @@ function isHeld(
 
 function heldImageOf({ registry, repository, tag, digest }: ImageView): HeldImage {
   return { registry, repository, reference: tag || digest, digest: digest as Digest }
-}
-
-/** The reason, other than authorization, why peers cannot serve an image. */
-function obstacleOf(
-  { registry, repository, tag, digest, wholeCount }: ImageView,
-  network: PeerNetwork,
-  sources: OutlookSources,
-): Outlook['reason'] | undefined {
-  const {
-    catalog,
-    machineTags,
-    tags,
-    imageAccess: { images },
-  } = network
-  const { config } = sources.settings.current()
-  if (wholeCount === 0) return 'incomplete'
-  if (tag === '') return undefined
-  const announced = catalog.findTag(registry, repository, tag)
-  const name = { registry, repository, tag }
-  const resolve = resolveTagsOf(config, registry)
-  if (resolve === false || !isSharedTag(offerFilter(config), catalog, name, resolve)) return 'tag-not-shared'
-  if (announced.state !== 'disputed') return undefined
-  const own = accessInOutage(
-    { registry, repository, reference: tag, digest: digest as Digest },
-    network,
-    sources,
-  )
-  // Each namespace gets its own build.
-  if (own.reason === 'namespaces' && sources.settings.current().tagRules?.(registry).disputed === 'majority')
-    return undefined
-  // Except under `current`, a pull by tag is open only if every build under that tag is.
-  const { digest: chosen } = tags.builds.known(name)
-  const tagged = { registry, repository, reference: tag }
-  const access =
-    resolve === 'current' && chosen !== undefined
-      ? accessInOutage({ digest: chosen, ...tagged }, network, sources)
-      : images.accessOfName(tagged)
-  if (!access.isOpen) return 'tag-disputed'
-  // The builds may differ only in their platform or their compression.
-  return chosen === digest || machineTags.known(name).state !== 'disputed' ? undefined : 'tag-disputed'
 }

@@ -38,6 +38,7 @@ export function remedyOf(
     case 'tag-not-shared':
       return advice.set({ resolveTags: 'current' })
     case 'tag-disputed':
+    case 'older-build':
       return 'name the image by its digest'
     case 'incomplete':
       return isUnserved

@@ -2,7 +2,7 @@ import type { OpsClient } from '../../adapters/ops-client/client.ts'
 import { advice } from '../../base/core/advice.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
-import { unlistedReasons } from '../../base/core/outage-readiness.ts'
+import { isOutranked, unlistedReasons } from '../../base/core/outage-readiness.ts'
 import { parseReference, type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { readManifests } from '../../images/spread/manifest-files.ts'
 import { manifestImages, type ScanOptions } from '../../images/spread/manifest-images.ts'
@@ -66,7 +66,7 @@ function withHubSpellings(reference: Reference): Reference[] {
  * would get without the registry, or else the one that was used last.
  */
 export function referencesInUse(images: readonly ImageView[], use: Use = 'inUse'): Reference[] {
-  const isOutdated = ({ withoutRegistry }: ImageView) => Number(withoutRegistry?.reason === 'tag-disputed')
+  const isOutdated = ({ withoutRegistry }: ImageView) => Number(isOutranked(withoutRegistry))
   const lastUse = ({ kept }: ImageView) => kept?.lastUsedAt ?? ''
   return images
     .filter((image) => image[use])

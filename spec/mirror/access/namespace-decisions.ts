@@ -115,10 +115,11 @@ export function decide(pods: readonly object[] | undefined, situation: Situation
         name.reference === 'latest' && tagged.includes(build) ? tagged.indexOf(build) : undefined,
     },
     audience: () => configOf(mode).access.outageAudience,
-    held: () => [older, digest],
+    held: () => [older, digest, situation.own ?? digest],
     choose: async () => digest,
     newestOf: async (_, builds) =>
       tagged.findLast((build) => builds.includes(build) && build !== situation.unreadable),
+    mayChoose: () => true,
     silence: { find: async () => situation.silence, isDown: async () => isDown },
     hasNoEndpoint: () => situation.hasNoEndpoint === true,
     hasNeverResponded: () => facts?.hasNeverResponded === true,

@@ -32,7 +32,7 @@ function listing(items: readonly ImageView[], total: number, queryMs = 0) {
   const network = {
     imageAccess: { images, settings: () => access, unverified: () => [] },
     catalog: { findTag: () => ({ state: 'agreed' }) },
-    tags: { namespaces: { inOutage: images.accessOf } },
+    tags: { predictBuild: images.accessOf },
   }
   const { listImages } = withOutageOutlook(
     { images: () => items, listImages: async () => ({ items, total }) },

@@ -102,6 +102,7 @@ export const image = object(
           'namespaces',
           'no-holder',
           'manifest-unserved',
+          'older-build',
         ),
         /** The reason, and any setting that changes it, in one line. */
         detail: text,

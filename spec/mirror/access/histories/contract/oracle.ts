@@ -12,7 +12,7 @@
 // Two properties hold in every history:
 //
 // - Recovery: after a healthy minute, every pull ends as if the faults had never occurred. `Facts` forgets all faults then.
-// - Promises: whatever `status`, `images` or `explain` promises for an outage then happens.
+// - Promises: whatever `status`, `images` or `explain` promises for an outage then happens. A rehearsal also predicts each failure.
 //
 // A comment that begins with "Exception", here or in facts.ts, marks each deviation that the manual accepts.
 
@@ -28,6 +28,7 @@ export type Violation =
   | 'unavailable'
   | 'late'
   | 'broken-promise'
+  | 'wrong-rehearsal'
   | 'wrong-error'
   | 'costly-failure'
 
@@ -38,6 +39,8 @@ export interface Observed {
   readonly resolved: Outcome
   /** The builds that a report has promised to this pull, each list from one report. */
   readonly promises: readonly (readonly number[])[]
+  /** The outcome of a rehearsal just before the pull. Only a pod has one. */
+  readonly rehearsal?: { readonly build: Outcome } | undefined
 }
 
 export interface Result {
@@ -169,10 +172,11 @@ export function judge(pull: Pull, observed: Observed, result: Result, facts: Fac
     !['fails', 'limits'].includes(responseTo(pull, facts))
   )
     return undefined
+  if (observed.rehearsal && outages.includes(facts.state) && observed.rehearsal.build !== build)
+    return 'wrong-rehearsal'
   // A promise to a namespace does not cover a pod without its Secret.
   if (build === failure && lacksCredentials(pull, facts)) return undefined
-  // Rule 4 outranks such a promise, which holds on the nodes that have no newer build.
-  const isKept = (builds: readonly number[]) =>
-    build === failure ? builds.every((one) => facts.goesBack(pull, one)) : builds.includes(build)
-  return promises.every(isKept) ? undefined : 'broken-promise'
+  return promises.every((builds) => build !== failure && builds.includes(build))
+    ? undefined
+    : 'broken-promise'
 }

@@ -90,6 +90,15 @@ export class Pulls {
     return promisesIn(reports, name, pull, this.#facts, (digest) => this.#images.buildOf(pull, digest) ?? -1)
   }
 
+  async #rehearse(pull: Pull): Promise<Observed['rehearsal']> {
+    const [{ node, namespace }, { kubelet }] = [pull, this.#world]
+    if (namespace === undefined || kubelet === undefined) return undefined
+    const pullSecrets = secretsOf(pull).map(({ name }) => name)
+    const pod = { namespace, pullSecrets, hasCredentials: existingSecrets(pull).length > 0 }
+    const digest = await kubelet.rehearse(node, this.#images.nameOf(pull), pod)
+    return { build: digest === undefined ? undefined : this.#images.buildOf(pull, digest) }
+  }
+
   /** Pulls as the pod's kubelet or a script does, and compares the result with the rules. */
   async attempt(
     pull: Pull,
@@ -102,6 +111,7 @@ export class Pulls {
       control,
       resolved,
       promises: control === undefined ? await this.#promisesTo(pull) : [],
+      rehearsal: await this.#rehearse(pull),
     }
     facts.began(pull)
     const allowed = allowedOutcomes(pull, observed, facts)

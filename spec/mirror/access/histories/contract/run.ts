@@ -39,6 +39,7 @@ const closedReasons: readonly unknown[] = [
   'blocked',
   'namespaces',
   'manifest-unserved',
+  'older-build',
   'unverified',
   'import-not-shared',
   'hosts-unknown',
@@ -216,8 +217,15 @@ class ContractHistory {
           [`a kept copy is named ${keptTag}`]: await world.keepsName(keptTag, this.#images.imageOf(arrived)),
         }),
     })
+    // A closed build is listed as disputed if a public one has replaced it.
+    const undisputed = (rows: readonly ImageView[]) =>
+      rows.filter((row) => row.withoutRegistry?.reason !== 'tag-disputed')
     const withdrawals = () =>
-      forEach(closed, 'no node offers', (build) => !listings.some((rows) => isOffered(rows, build)))
+      forEach(
+        closed,
+        'no node offers',
+        (build) => !listings.some((rows) => isOffered(undisputed(rows), build)),
+      )
     await world.until(() => list().then(arrivals), withinMs)
     if (Object.values(withdrawals()).includes(false))
       await world.until(() => list().then(withdrawals), withdrawalMs)

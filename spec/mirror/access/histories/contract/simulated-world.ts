@@ -216,6 +216,12 @@ export async function startSimulatedContract({
       setPod(node, pod) {
         nodes.node(node).store.pods = pod === undefined ? [] : [pod]
       },
+      async rehearse(node, name, pod) {
+        const { repository, tag = '', digest } = parseReference(name)
+        const pulled = { registry, repository, reference: digest ?? tag }
+        const found = await time.run(nodes.node(node).tags.predictPull(pulled, pod, { pods: [] }))
+        return 'digest' in found ? found.digest : undefined
+      },
       async recreate(namespace) {
         await pass(1000)
         nodes.namespaces.set(namespace, nodes.clock.wallMs())

@@ -1,6 +1,7 @@
 import type { ExplainView } from '../../../../../lib/base/core/activity-view.ts'
 import type { ImageView } from '../../../../../lib/base/core/ops-view.ts'
 import type { PodFacts } from '../../../../../lib/base/core/pods.ts'
+import type { PredictedPod } from '../../../../../lib/mirror/admission/predictions.ts'
 import type { PlatformImage } from '../../../../support/oci-image.ts'
 import type { Until } from '../settling.ts'
 import type { Endpoints, Import, Installation, Load, Pull } from './steps.ts'
@@ -28,6 +29,8 @@ export interface ContractWorld {
   readonly kubelet?: {
     /** Replaces the node's pods in the API server. */
     setPod(node: number, pod: PodFacts | undefined): void
+    /** The digest that a rehearsal on the node finds for a pod, or undefined if the pull would fail. */
+    rehearse(node: number, name: string, pod: PredictedPod): Promise<string | undefined>
     /** Deletes a namespace, and creates another of the same name. */
     recreate(namespace: string): Promise<void>
     /** The digest of the configuration of the image that the node has under a name. */
