@@ -62,6 +62,75 @@ it("a namespace with only an older build does not move a node's tag back", async
   )
 })
 
+/** Runs a private image in a namespace on node `a`, until node `b` knows of that. */
+async function runIn(namespace: string, image: PushedImage) {
+  assert.equal(await pullIn(a, namespace, image), image.config.digest)
+  const running = a.schedule(image, namespace).start()
+  const pulled = {
+    registry: cluster.registry.host,
+    repository: image.repository,
+    reference: image.root.digest,
+  }
+  const rows = async () => (await b.view.listImages({ search: pulled.repository })).items
+  await becomes(
+    async () => (await rows()).find((row) => row.digest === pulled.reference)?.withoutRegistry?.reason,
+    'namespaces',
+  )
+  return running
+}
+
+it('an outage does not undo a rollback that a node has pulled without downloading anything', async () => {
+  using pods = new DisposableStack()
+  const good = await cluster.registry.push('private/rolled-back:1', { seed: 'good' })
+  pods.use(await runIn('shop', good))
+  const bad = await cluster.registry.push('private/rolled-back:1', { seed: 'bad' })
+  assert.equal(await pullIn(b, 'shop', bad), bad.config.digest)
+  pods.use(b.schedule(bad, 'shop')).start()
+  const reasonOnA = async ({ root }: PushedImage) =>
+    (await a.view.listImages({ search: good.name })).items.find(({ digest }) => digest === root.digest)
+      ?.withoutRegistry?.reason
+  await becomes(() => reasonOnA(bad), 'namespaces')
+  await cluster.registry.push('private/rolled-back:1', { seed: 'good' })
+  assert.equal(await pullIn(a, 'shop', good), good.config.digest)
+  await becomes(() => reasonOnA(bad), 'older-build')
+  using _ = cluster.outage()
+  assert.equal(await pullIn(a, 'shop', good), good.config.digest)
+  await becomes(() => pullIn(b, 'shop', good), good.config.digest)
+})
+
+it("a new namespace does not inherit the record of an earlier one's name", async () => {
+  const image = await cluster.registry.push('private/*:1')
+  ;(await runIn('reused', image))[Symbol.dispose]()
+  using _ = cluster.outage()
+  assert.equal(await pullIn(b, 'reused', image), image.config.digest)
+  cluster.api.namespaces.set('reused', new Date(Date.now() + 1000))
+  for (const node of [a, b]) assert.equal(await pullIn(node, 'reused', image), 'failed')
+})
+
+it('a pod whose Secret is missing gets no private image in an outage, and the reports name that cause', async () => {
+  const image = await cluster.registry.push('private/*:1')
+  using _running = await runIn('shop', image)
+  using _ = cluster.outage()
+  using _pod = b.schedule(image, 'shop')
+  assert.equal(await b.pull(image), 'failed')
+  await becomes(
+    async () => /probably missing.*shop\/secret/.test((await b.cli('status')).output.replace(/\s+/g, ' ')),
+    true,
+  )
+  assert.match((await b.view.explain(image.name)).fix ?? '', /shop\/secret/)
+  assert.equal(await b.containerd.pull(image.name, { credentials: 'user:never-shown' }), image.config.digest)
+  assert.doesNotMatch(JSON.stringify([b.log.lines, b.view.status()]), /never-shown/)
+})
+
+it('peers serve the manifest of an authorized pull if its download fails for every client', async () => {
+  const image = await cluster.seed(a, 'private/*:1')
+  using _ = cluster.registry.intercept(({ method, url = '' }, response) => {
+    if (method === 'GET' && url.includes(`${image.repository}/manifests/`)) response.writeHead(503).end()
+  })
+  assert.equal(await b.pull(image, 'user:revoked'), 'failed')
+  assert.equal(await b.containerd.pull(image.name, { credentials }), image.config.digest)
+})
+
 it('pods that fail for one reason on several nodes share one entry, whose fix names each pod or secret', async () => {
   using pods = new DisposableStack()
   const failureOf = async ({ name }: PushedImage) =>
@@ -95,7 +164,7 @@ it('pods that fail for one reason on several nodes share one entry, whose fix na
 })
 
 for (const status of [429, 503])
-  it(`no report promises a private image whose manifest gets a ${status}, until an outage is declared`, async (t) => {
+  it(`no report promises a private image whose manifest gets a ${status} only after the login, until an outage is declared`, async (t) => {
     const { registry } = cluster
     const image = await cluster.seed(a, 'private/*:1')
     using running = a.schedule(image, 'shop')

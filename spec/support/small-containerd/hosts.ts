@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { type IncomingMessage, request as plainRequest } from 'node:http'
 import { type RequestOptions, request as tlsRequest } from 'node:https'
 import { join, resolve } from 'node:path'
+import { json } from 'node:stream/consumers'
 import { parse } from 'smol-toml'
 import { describeError } from '../../../lib/base/core/errors.ts'
 import type { MirrorClient } from '../../../lib/images/copies/mirror-client.ts'
@@ -12,7 +13,7 @@ import type { MirrorClient } from '../../../lib/images/copies/mirror-client.ts'
 export type RegistryHost = Pick<MirrorClient, 'ask'>
 
 interface HostOptions extends RequestOptions {
-  /** Sent after a 401, as `USER:PASSWORD`. */
+  /** As `USER:PASSWORD`. They are sent after a 401: to the host itself, or in a POST to the realm of a Bearer challenge. */
   readonly credentials?: string | undefined
 }
 
@@ -25,10 +26,10 @@ function hostAt(url: string, { credentials, ...options }: HostOptions): Registry
     async ask({ path, method, fromByte = 0 }) {
       const target = url + path.slice('/v2'.length)
       const headers = { ...options.headers, ...(fromByte > 0 && { range: `bytes=${fromByte}-` }) }
-      const send = (auth?: string) =>
+      const send = (more: RequestOptions = {}, to = target, form?: string) =>
         new Promise<IncomingMessage>((resolve, reject) => {
-          const outgoing = request(target, { ...options, agent, method, headers, auth })
-          outgoing.once('response', resolve).end()
+          const outgoing = request(to, { ...options, agent, method, headers, ...more })
+          outgoing.once('response', resolve).end(form)
           outgoing.on('error', ({ code, message }: NodeJS.ErrnoException) =>
             reject(
               new Error(
@@ -38,11 +39,19 @@ function hostAt(url: string, { credentials, ...options }: HostOptions): Registry
           )
         })
       let body = await send()
-      if (body.statusCode === 401 && credentials !== undefined)
-        body = await body
-          .resume()
-          .toArray()
-          .then(() => send(credentials))
+      const realm = /^Bearer realm="(https?:\/\/127\.[^"]+)"/.exec(
+        body.headers['www-authenticate'] ?? '',
+      )?.[1]
+      if (body.statusCode === 401) await body.toArray()
+      if (body.statusCode === 401 && realm !== undefined) {
+        const [username = '', password = ''] = credentials?.split(':') ?? []
+        const form = credentials && String(new URLSearchParams({ username, password }))
+        const grant = Object(await json(await send({ method: form ? 'POST' : 'GET' }, realm, form)))
+        body = await send({
+          headers: { ...headers, authorization: `Bearer ${form ? grant.access_token : grant.token}` },
+        })
+      } else if (body.statusCode === 401 && credentials !== undefined)
+        body = await send({ auth: credentials })
       const status = body.statusCode ?? 0
       if (status === (fromByte === 0 ? 200 : 206)) return { ok: true, headers: body.headers, body }
       body.resume()
