@@ -177,6 +177,18 @@ for (const discardsLayers of [false, true])
       'private/*:1',
     )
 
+    agree('request a token with POST only if the pull has credentials', async ({ pull }, { name }) => {
+      const seen = new Set<string>()
+      using _ = registry.intercept(({ method, url = '', headers }, response) => {
+        seen.add(`${method} ${url.replace(/\?.*/, '')} ${headers.authorization}`)
+        if (url.startsWith('/realm')) response.end(JSON.stringify({ token: 'get', access_token: 'post' }))
+        else if (headers.authorization) response.writeHead(404).end()
+        else response.writeHead(401, { 'www-authenticate': `Bearer realm="${registry.url}/realm"` }).end()
+      })
+      for (const login of [undefined, credentials]) await assert.rejects(pull(name, login))
+      return [...seen]
+    })
+
     agree("report a probe's result", async ({ socket }, { repository }) => {
       const probe = () => probePull(socket, registry.host, repository, new AbortController().signal)
       const responding = await probe()

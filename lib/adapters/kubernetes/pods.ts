@@ -28,6 +28,7 @@ interface Pod {
     readonly uid: string
     /** Counts the versions of the spec, from Kubernetes 1.33. */
     readonly generation?: number
+    readonly creationTimestamp?: string
     readonly deletionTimestamp?: string
     readonly annotations?: Readonly<Record<string, string>>
   }
@@ -113,6 +114,7 @@ function factsOf({ metadata, spec, status = {} }: Pod): PodFacts {
     namespace: metadata.namespace,
     name: metadata.name,
     uid: staticUid ?? metadata.uid,
+    ...(metadata.creationTimestamp && { createdAt: metadata.creationTimestamp }),
     pullSecrets: (spec.imagePullSecrets ?? []).flatMap(({ name }) => name || []),
     isFinished,
     ...(metadata.deletionTimestamp !== undefined && { isTerminating: true }),

@@ -20,6 +20,8 @@ export interface PodFacts {
   readonly name: string
   /** The kubelet's UID. For a static pod, it differs from that of the mirror pod. */
   readonly uid: string
+  /** The API server's timestamp. Unlike the UID of a mirror pod, no author can choose it. */
+  readonly createdAt?: string
   /** Only their names. */
   readonly pullSecrets: readonly string[]
   readonly isFinished: boolean

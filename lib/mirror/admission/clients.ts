@@ -45,11 +45,6 @@ export function clientsOf({ waiting, isRefresh }: Pullers, name: PulledName): Cl
 export function usersAmong({ naming, waiting }: Pullers) {
   return [...Map.groupBy(naming, userIdOf)].map(([userId, pods]) => {
     const waiter = pods.find((pod) => waiting.includes(pod))
-    return {
-      userId,
-      namespace: pods[0]!.namespace,
-      pod: podName(pods[0]!),
-      waiter: waiter && podName(waiter),
-    }
+    return { userId, first: pods[0]!, pod: podName(pods[0]!), waiter: waiter && podName(waiter) }
   })
 }

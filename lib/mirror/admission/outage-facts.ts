@@ -15,6 +15,7 @@ import { admit } from './admit.ts'
 import { clientsOf, type Pullers, podName, pullersAmong, usersAmong } from './clients.ts'
 import type { TestCredentials } from './credential-tests.ts'
 import type { BuildStanding, ClosedFacts, ClosedPull, OutageDecision, RepositoryBuild } from './facts.ts'
+import { namespaceTimes } from './namespace-times.ts'
 import { assume, type FactSources, gather } from './questions.ts'
 
 /** In an outage, a pod with several secrets waits at most this long for a probe. */
@@ -74,11 +75,13 @@ export interface OutageFactsOptions {
 /** Gathers the facts for `admit` about an image that its registry must authorize. */
 export class OutageFacts {
   readonly #options: OutageFactsOptions
+  readonly #creationMs: (pod: PodFacts) => Promise<number>
   /** Whether the last tested attempt for a name had credentials, by `keyOf`. A prediction cannot test that. */
   readonly #hadCredentials = createLru<string, boolean>(maxNames)
 
   constructor(options: OutageFactsOptions) {
     this.#options = options
+    this.#creationMs = namespaceTimes(options.readNamespace, options.log)
   }
 
   /** Like `decide`, for a pull. @param testCredentials omitted if the request cannot be challenged */
@@ -231,8 +234,8 @@ export class OutageFacts {
       users: async (isVerified) => {
         const [users, builds] = [usersAmong(await pullers()), records.buildsIn(name)]
         return Promise.all(
-          users.map(async ({ userId, namespace, pod, waiter }) => {
-            const sinceMs = isVerified ? await this.#creationMs(namespace) : 0
+          users.map(async ({ userId, first, pod, waiter }) => {
+            const sinceMs = isVerified ? await this.#creationMs(first) : 0
             const ran = builds.flatMap((digest) =>
               records.hasRun(imageOf(digest), userId, sinceMs) ? this.#buildOf(name, digest) : [],
             )
@@ -291,20 +294,6 @@ export class OutageFacts {
       access: images.accessOf(image),
       withdrawal: images.withdrawalOf(image),
       hosts: images.hostsOf(image.registry),
-    }
-  }
-
-  /** Infinite if the time is unknown, so that no record counts. */
-  async #creationMs(namespace: string): Promise<number> {
-    const { readNamespace, log } = this.#options
-    try {
-      return readNamespace ? (await within(listingMs, readNamespace(namespace))).createdMs : Infinity
-    } catch (error) {
-      log.warn(
-        { namespace, error: describeError(error) },
-        'cannot read a namespace, so its pods get no private image',
-      )
-      return Infinity
     }
   }
 

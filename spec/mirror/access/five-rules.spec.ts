@@ -1,6 +1,7 @@
 import { test } from 'node:test'
-import { hostSample, quickPodSamples, userSamples } from './histories/contract/samples.ts'
+import { hostSample, quickPodSamples } from './histories/contract/samples.ts'
 import { assertRules, simulations, withPods } from './histories/contract/simulate.ts'
+import { userSamples } from './histories/contract/user-samples.ts'
 
 for (const [title, steps] of Object.entries({ ...quickPodSamples, ...userSamples }))
   test(title, () => assertRules(withPods(steps)))

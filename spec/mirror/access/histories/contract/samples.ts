@@ -1,7 +1,7 @@
 import { builds, type Pull, type RegistryState, type Step, type Tag } from './steps.ts'
 
 export const web = { repository: 'open/web', tag: 'latest' } as const
-const shop = { repository: 'team/shop', tag: 'v1' } as const
+export const shop = { repository: 'team/shop', tag: 'v1' } as const
 const pullPrivate: readonly Step[] = [
   { type: 'push', ...shop, build: 0 },
   { type: 'pull', ...shop, node: 0, hasCredentials: true },
@@ -48,7 +48,7 @@ export const samples: Readonly<Record<string, readonly Step[]>> = {
 }
 
 export const push = (name: Tag, build: number): Step => ({ type: 'push', ...name, build })
-const pull = (name: Tag, node: number, hasCredentials = false) =>
+export const pull = (name: Tag, node: number, hasCredentials = false) =>
   ({ type: 'pull', ...name, node, hasCredentials }) as const
 export const registry = (state: RegistryState): Step => ({ type: 'registry', state })
 const heldWeb = [push(web, 0), pull(web, 0)]
@@ -191,10 +191,11 @@ export const namespaceSample: readonly Step[] = [
 export const podOf = (namespace: string, name: Tag, node: number, more: Partial<Pull> = {}) =>
   ({ ...pull(name, node, namespace !== 'guest'), namespace, ...more }) as Step
 export const recover: Step = { type: 'recover' }
-const declare = (isDown: boolean): Step => ({ type: 'declare', isDown })
-const runsShop = [push(shop, 0), podOf('shop', shop, 0)]
+export const declare = (isDown: boolean): Step => ({ type: 'declare', isDown })
+export const runsShop = [push(shop, 0), podOf('shop', shop, 0)]
 export const runsWeb = [push(web, 0), podOf('shop', web, 0)]
-const everyPod = (name: Tag, node = 1) => ['guest', 'shop'].map((namespace) => podOf(namespace, name, node))
+export const everyPod = (name: Tag, node = 1) =>
+  ['guest', 'shop'].map((namespace) => podOf(namespace, name, node))
 
 const withdrawnBeforeOutage = (state: RegistryState): Step[] => [
   ...runsWeb,
@@ -240,68 +241,6 @@ export const quickPodSamples: Readonly<Record<string, readonly Step[]>> = {
   ],
   'an image that was blocked before an outage is public after a healthy minute':
     withdrawnBeforeOutage('blocked'),
-}
-
-/** Version 0.16.0 broke the rules in each. */
-export const userSamples: Readonly<Record<string, readonly Step[]>> = {
-  'an outage does not undo the rollback of a private tag': [
-    ...runsShop,
-    push(shop, 1),
-    podOf('shop', shop, 1),
-    push(shop, 0),
-    podOf('shop', shop, 0),
-    registry('unreachable'),
-    ...[0, 1, 2].map((node) => podOf('shop', shop, node)),
-  ],
-  "a newer build that no pod has run does not block a namespace's own": [
-    ...runsShop,
-    push(shop, 1),
-    { ...pull(shop, 1, true), isUnused: true },
-    registry('failing'),
-    podOf('shop', shop, 1),
-  ],
-  'the cluster serves an authorized manifest if its download fails, but not if it is blocked': [
-    push(shop, 0),
-    podOf('shop', shop, 0, { isUnused: true }),
-    ...(['blocked-download', 'quota', 'failing-download', 'hanging-download'] as const).flatMap(
-      (state): Step[] => [
-        registry(state),
-        podOf('bank', shop, 1, { isUnused: true }),
-        podOf('guest', shop, 2),
-        { type: 'evict', ...shop, build: 0, node: 1 },
-        recover,
-      ],
-    ),
-  ],
-  "a namespace does not inherit an earlier tenant's image, and gets its own record": [
-    ...runsShop,
-    { type: 'recreate', namespace: 'shop' },
-    registry('failing'),
-    ...[0, 1].map((node) => podOf('shop', shop, node, { isRevoked: true })),
-    recover,
-    podOf('shop', shop, 0),
-    registry('failing'),
-    podOf('shop', shop, 1),
-  ],
-  'a pod whose Secret is missing needs a declared outage': [
-    ...runsShop,
-    ...(['failing', 'silent'] as const).flatMap((state) => [
-      registry(state),
-      podOf('shop', shop, 1, { lacksSecrets: true }),
-      podOf('shop', shop, 2, { isRevoked: true }),
-    ]),
-    declare(true),
-    podOf('shop', shop, 1, { lacksSecrets: true }),
-  ],
-  'an image is no longer public if the destination policy stops its check': [
-    ...runsWeb,
-    registry('diverted'),
-    ...everyPod(web),
-    podOf('guest', web, 2),
-    recover,
-    registry('failing'),
-    podOf('guest', web, 2),
-  ],
 }
 
 /** One history for each further situation of the rules. */
