@@ -7,6 +7,7 @@ import { finished } from 'node:stream/promises'
 import { it, mock } from 'node:test'
 import { keptCopyOf, keptLabels, keptNamespace } from '../../lib/base/core/kept-image.ts'
 import { eventually, repeatUntil } from '../support/eventually.ts'
+import { writeOciArchive } from '../support/oci-files.ts'
 import { createCluster } from './harness/cluster.ts'
 import { becomes, reloadsOn } from './harness/features.ts'
 import { waits } from './harness/node.ts'
@@ -135,6 +136,35 @@ reloads('keepUsed.period', 'ends a copy that was last used five days ago', {
     ['2d', []],
   ],
   observe: keepers,
+})
+
+it('the copies of a replaced import are not public, and end with the removal of its name', async (t) => {
+  t.after(() => cluster.reload({}))
+  await cluster.reload({ ...keeping, private: 'credentials' })
+  async function importBuild(): Promise<PushedImage> {
+    const build = await cluster.registry.push('private/imported:1')
+    await writeOciArchive(a.at('image.tar'), [{ name: build.name, image: build }])
+    await a.run('import', a.at('image.tar'))
+    return build
+  }
+  pod?.[Symbol.dispose]()
+  image = await importBuild()
+  pod = a.schedule(image).start()
+  const isKept = ({ containerd }: typeof a) =>
+    containerd.store
+      .in(keptNamespace)
+      .images.values()
+      .some(({ target }) => target?.digest === image.root.digest)
+  await becomes(() => [a, b].map(isKept), [true, true])
+  pod[Symbol.dispose]()
+  a.containerd.remove(image.name)
+  const next = await importBuild()
+  await becomes(() => b.view.where(next.name).digest, next.root.digest)
+  const byDigest = `${cluster.registry.host}/${image.repository}@${image.root.digest}`
+  await assert.rejects(b.containerd.pull(byDigest))
+  await becomes(() => b.containerd.store.in(keptNamespace).images.has(image.name), false)
+  for (const node of [b, a]) await node.cli('remove', image.name)
+  assert.deepEqual([a, b].map(isKept), [false, false])
 })
 
 const setsBudget = {

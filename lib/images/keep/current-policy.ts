@@ -2,7 +2,7 @@ import type { Entry } from '../../base/archive/import-entries.ts'
 import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { Subscribable } from '../../base/core/ports.ts'
-import { exclusions } from './keep-facts.ts'
+import { imageTests } from './keep-facts.ts'
 import type { KeepPolicy } from './plan/policy.ts'
 import type { ServerRules } from './server-rules.ts'
 
@@ -33,7 +33,7 @@ export function currentPolicy({
       rules: followsServers ? serverRules.current : config.keep,
       awaitsRules: followsServers && !serverRules.isKnown,
       diskLimits: config.diskLimits,
-      isExcluded: exclusions(config, imports(), isRemoving),
+      ...imageTests(config, imports(), isRemoving),
     }
     known = { inputs, policy }
     return policy

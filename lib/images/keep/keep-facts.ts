@@ -7,7 +7,7 @@ import type { CatalogService } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { KeptImage } from '../../base/core/kept-image.ts'
-import { type BlobName, isSameBlob } from '../../base/core/lookup.ts'
+import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { AccessSettings } from '../../base/core/settings.ts'
@@ -113,22 +113,26 @@ export function ruleServers({ catalog, membership }: PeerNetwork): ReturnType<Se
 }
 
 /**
- * Returns `KeepPolicy.isExcluded`. A declared import has its own copies.
+ * The parts of the policy that follow from other settings and from the declared imports.
  * @param isRemoving whether this node has yet to apply the removal of an import, which a new copy could outlast
  */
-export function exclusions(
+export function imageTests(
   config: NodeConfig,
   imports: readonly Entry[],
   isRemoving: (digest: Digest) => boolean,
-): KeepPolicy['isExcluded'] {
+): Pick<KeepPolicy, 'isExcluded' | 'hasImports'> {
   const filter = offerFilter(config)
-  const declared = Map.groupBy(imports.filter(isBuild).map(sourceOf), ({ digest }) => digest)
-  return (image) => {
-    const { registry, repository, digest, tags, isImport } = image
-    if (declared.get(digest)?.some((one) => isSameBlob(one, image)) || (isImport && isRemoving(digest)))
-      return true
-    if (tags.length === 0) return filter.excludes(registry, repository)
-    return tags.every(({ tag }) => filter.excludes(registry, repository, tag))
+  const pathOf = ({ registry, repository }: BlobName) => `${registry}/${repository}`
+  const declared = Map.groupBy(imports.filter(isBuild).map(sourceOf), pathOf)
+  return {
+    isExcluded(image) {
+      const { registry, repository, digest, tags, isImport } = image
+      if (declared.get(pathOf(image))?.some((one) => one.digest === digest)) return true
+      if (isImport && isRemoving(digest)) return true
+      if (tags.length === 0) return filter.excludes(registry, repository)
+      return tags.every(({ tag }) => filter.excludes(registry, repository, tag))
+    },
+    hasImports: (image) => declared.has(pathOf(image)),
   }
 }
 

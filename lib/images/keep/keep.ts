@@ -60,7 +60,7 @@ export interface KeptImagesOptions {
   readonly settings: Subscribable<NodeSettings>
   readonly network: () => PeerNetwork | undefined
   readonly imports: () => readonly Entry[]
-  /** See `exclusions`. */
+  /** See `imageTests`. */
   readonly isRemoving: (digest: Digest) => boolean
   /** Undefined in a cluster without servers. */
   readonly role: 'server' | 'agent' | undefined

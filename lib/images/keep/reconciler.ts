@@ -80,8 +80,9 @@ export class KeepReconciler {
     this.wanted = new WantedImages(options)
     this.#announcer = new Announcer(options)
     this.#tasks = new FailingTasks(options)
-    this.#registryOf = registryStates(options.checkRegistry, options.clock, () => {
-      this.#changes.add(undefined)
+    const check = async (image: KeptImage) => (this.#isStopped ? 'down' : options.checkRegistry(image))
+    this.#registryOf = registryStates(check, options.clock, (repository) => {
+      this.#changes.add([repository])
       this.#planAt(-Infinity)
     })
     this.#keeper = new Keeper(options, {

@@ -9,7 +9,7 @@ import type { BlobName } from '../../../lib/base/core/lookup.ts'
 import type { Member } from '../../../lib/base/core/peer.ts'
 import {
   buildDescriber,
-  exclusions,
+  imageTests,
   keepCluster,
   ruleServers,
   userRecords,
@@ -186,7 +186,7 @@ describe('the policy', () => {
     { name: 'r.test/removed:1', revision: 1 },
   ]
   const removing = fakeDigest('removing')
-  const isExcluded = exclusions(config, imports, (digest) => digest === removing)
+  const { isExcluded, hasImports } = imageTests(config, imports, (digest) => digest === removing)
   const tagged = (...tags: string[]) => ({ tags: tags.map((tag) => ({ tag, atMs: 1 })) })
 
   for (const [title, fields, expected] of [
@@ -203,6 +203,11 @@ describe('the policy', () => {
   ] as const)
     it(`${expected ? 'excludes' : 'includes'} ${title}`, () =>
       assert.equal(isExcluded(keptCopy(fields)), expected))
+
+  it('knows the repositories that have a declared import', () => {
+    const results = ['imported', 'removed'].map((repository) => hasImports(keptCopy({ repository })))
+    assert.deepEqual(results, [true, false])
+  })
 })
 
 describe('the view of the cluster', () => {

@@ -10,7 +10,7 @@ import {
   marksOf,
   tagMark,
 } from '../../../lib/images/keep/plan/cluster.ts'
-import { type KeepPolicy, termsOf } from '../../../lib/images/keep/plan/policy.ts'
+import { isDisplaceable, type KeepPolicy, termsOf } from '../../../lib/images/keep/plan/policy.ts'
 import { fakeMember } from '../../support/fake-cluster.ts'
 import { configWith, keptCopy } from '../../support/fixtures.ts'
 
@@ -27,6 +27,7 @@ describe('the terms of a copy', () => {
     diskLimits: diskLimits(),
     awaitsRules: false,
     isExcluded: () => false,
+    hasImports: () => false,
   }
 
   it('end after the period and the lag of its updates', () => {
@@ -38,6 +39,17 @@ describe('the terms of a copy', () => {
       untilMs,
     })
     assert.equal(termsOf(policy, image, untilMs), undefined)
+  })
+
+  it('let a last copy be displaced while its registry works, or after the period if it has none', () => {
+    const results = [false, true].flatMap((isImport) =>
+      [hourMs, 99 * hourMs].map((wallMs) =>
+        (['up', 'down', 'none'] as const).filter((state) =>
+          isDisplaceable(policy, keptCopy({ isImport, lastUsedMs: hourMs }), state, wallMs),
+        ),
+      ),
+    )
+    assert.deepEqual(results, [['up'], ['up', 'none'], ['up'], ['up', 'down', 'none']])
   })
 
   it('follow a rule even without use', () => {
@@ -56,6 +68,14 @@ describe('the terms of a copy', () => {
     ['a used image without keepUsed', {}, { used: undefined }, undefined],
     ["a rule's image that is not shared", { repository: 'base' }, { isExcluded: () => true }, undefined],
     ['an import', { isImport: true }, {}, 'use'],
+    ["a rule's import", { repository: 'base', isImport: true }, {}, 'rule'],
+    ["a rule's pulled build beside an import", { repository: 'base' }, { hasImports: () => true }, 'rule'],
+    [
+      "a rule's replaced import only by its use",
+      { repository: 'base', isImport: true },
+      { hasImports: () => true },
+      'use',
+    ],
   ] as const)
     it(`${reason ? 'cover' : 'do not cover'} ${title}`, () =>
       assert.equal(termsOf({ ...policy, ...changes }, keptCopy(fields), hourMs)?.reason, reason))

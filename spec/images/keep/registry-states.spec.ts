@@ -22,3 +22,13 @@ for (const [title, check, state, duringNext, changes] of [
     assert.equal(onChange.mock.callCount(), changes)
     assert.equal(stateOf(keptCopy({ registry: 'other.test' })), undefined)
   })
+
+it('checks one repository of each registry at a time, and none twice', async (t) => {
+  const check = t.mock.fn((_image: unknown) => new Promise<never>(() => {}))
+  let nowMs = 0
+  const stateOf = registryStates(check, { monotonicMs: () => nowMs, wallMs: () => 0 }, () => {})
+  for (nowMs of [0, 60_000])
+    for (const fields of [{}, { repository: 'other' }, { registry: 'other.test' }]) stateOf(keptCopy(fields))
+  await setImmediate()
+  assert.equal(check.mock.callCount(), 2)
+})

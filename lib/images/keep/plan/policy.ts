@@ -21,6 +21,8 @@ export interface KeepPolicy {
   readonly awaitsRules: boolean
   /** Whether the image must not be shared, or has the copies of a declared import. */
   isExcluded(image: KeptImage): boolean
+  /** Whether the image's repository has a declared import. */
+  hasImports(image: KeptImage): boolean
 }
 
 export interface KeepTerms {
@@ -68,7 +70,8 @@ export function termsOf(policy: KeepPolicy, image: KeptImage, wallMs: number): K
 export function lastTermsOf(policy: KeepPolicy, image: KeptImage): KeepTerms | undefined {
   if (policy.isExcluded(image)) return undefined
   const { used } = policy
-  const rule = ruleFor(policy, image)
+  // A rule's copy would keep a replaced import public, even on a node that the import's removal misses.
+  const rule = image.isImport && policy.hasImports(image) ? undefined : ruleFor(policy, image)
   if (rule !== undefined) return { reason: 'rule', copies: rule.copies, crossZones: true, untilMs: Infinity }
   if (used === undefined || isUnderPrefix(used.exclude, image.registry, image.repository)) return undefined
   const untilMs = expiryOf(used, image.lastUsedMs)

@@ -101,6 +101,14 @@ for (const isImport of [false, true])
     assert.deepEqual(copiesOf(image, next), [1, 0])
   })
 
+it('a copy outlasts its period while the registry fails only for its repository', async () => {
+  const { cluster, job, copiesOf } = start(1, 'keepUsed: {enabled: true, period: 1d}')
+  const images = await Array.fromAsync(['a', 'b', 'c'], (name) => job(cluster.build(`${name}:1`)))
+  cluster.failing.add('b')
+  await cluster.pass(2 * dayMs, hourMs)
+  assert.deepEqual(copiesOf(...images), [0, 1, 0])
+})
+
 it('an image from a bundle outlasts the bundle and its node', async () => {
   const { cluster, first, job, copiesOf } = start(3)
   const image = await job({ ...cluster.build('bundled:1'), isImport: true })

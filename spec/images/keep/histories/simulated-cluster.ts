@@ -19,6 +19,7 @@ export function policyOf(yaml: string): KeepPolicy {
     diskLimits,
     awaitsRules: false,
     isExcluded: () => false,
+    hasImports: () => false,
   }
 }
 
@@ -37,6 +38,8 @@ export class SimulatedCluster {
   write: Promise<unknown> | undefined
   hasChanged = true
   isRegistryUp = true
+  /** The registry fails only for these repositories. */
+  readonly failing = new Set<string>()
   isPrivate = false
   /** Every node plans all its images in every step. */
   plansCompletely = false

@@ -45,6 +45,7 @@ export interface Surroundings {
   readonly transfer: Promise<unknown>
   readonly write: Promise<unknown> | undefined
   readonly isRegistryUp: boolean
+  readonly failing: ReadonlySet<string>
   readonly isPrivate: boolean
   hasChanged: boolean
   deliver(): Promise<unknown>
@@ -253,7 +254,8 @@ export class SimulatedNode {
       this.reconciler = new KeepReconciler({
         onLoss: (copy, cause) => losses.released(copy, cause),
         isPrivate: () => cluster.isPrivate,
-        checkRegistry: async () => (cluster.isRegistryUp ? 'up' : 'down'),
+        checkRegistry: async ({ repository }) =>
+          cluster.isRegistryUp && !cluster.failing.has(repository) ? 'up' : 'down',
         announceUse: (marks) => {
           cluster.hasChanged ||= JSON.stringify(marks) !== JSON.stringify(this.useMarks)
           this.useMarks = marks

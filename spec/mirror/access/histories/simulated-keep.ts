@@ -6,7 +6,7 @@ import type { BlobName } from '../../../../lib/base/core/lookup.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
 import type { Clock } from '../../../../lib/base/core/ports.ts'
 import { readKeptContent } from '../../../../lib/images/keep/content.ts'
-import { buildDescriber, exclusions, keepCluster } from '../../../../lib/images/keep/keep-facts.ts'
+import { buildDescriber, imageTests, keepCluster } from '../../../../lib/images/keep/keep-facts.ts'
 import { LocalImages } from '../../../../lib/images/keep/plan/local-images.ts'
 import { KeepReconciler } from '../../../../lib/images/keep/reconciler.ts'
 import type { PeerNetwork } from '../../../../lib/mirror/wiring/peer-network-parts.ts'
@@ -40,7 +40,7 @@ export function simulatedKeep({
     used: config.keepUsed,
     rules: undefined,
     awaitsRules: false,
-    isExcluded: exclusions(config, [], () => false),
+    ...imageTests(config, [], () => false),
   }
   const readerOf = (image: KeptImage) => (digest: Digest) => read({ ...image, digest })
   const blobsOf = async (image: KeptImage) => (await readKeptContent(image, readerOf(image)))?.blobs
