@@ -58,3 +58,14 @@ it('pause warns that a missing or incomplete report shows nothing', {
   const { stderr } = await run('pause --dry-run')
   assert.match(stderr, /^.*no pod reports .*\n.*no pod lists .*\n.*: every mirrored registry\n$/)
 })
+
+it('pause changes nothing after Ctrl-C at its prompt, and exits as a shell expects', {
+  skip: skipWithout('script'),
+}, async (t) => {
+  const { env, changes } = await startPauseCluster(t)
+  await using terminal = openTerminal(`trap : INT; '${pluginFile}' pause; echo "exit $?"`, env)
+  await terminal.sees(/\[y\/N\]/)
+  terminal.type('\u0003')
+  assert.match(await terminal.ended, /exit 130\n$/)
+  assert.deepEqual(await changes(), [])
+})
