@@ -11,7 +11,7 @@ import { importImage, nodeImage, nodeReference, sleepingImage } from '../support
 import { k3sLayout } from '../support/kube/layouts.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
-import { openWorkstation, type Shell } from '../support/kube/workstation.ts'
+import { failingOutput, openWorkstation, type Shell } from '../support/kube/workstation.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { writeDockerArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
@@ -100,9 +100,20 @@ describe('a tarball on one K3s node in an air gap', {
     test.diagnostic(await shell('kubectl starling images; kubectl starling status'))
   })
 
-  it('is replaced by a new tarball, and by an import', async (test) => {
+  it('is replaced by a new tarball, and by an import once K3s has released the tag', async (test) => {
     await sharesNew(test, web)
     const { id } = await save(web)
+    assert.match(await failingOutput(shell, commandsOf('Update your images')), /agent\/images.*restart k3s/s)
+    await holder.type(
+      'ctr',
+      '-n',
+      'k8s.io',
+      'images',
+      'label',
+      web,
+      'io.cattle.k3s.pinned=',
+      'io.cri-containerd.pinned=',
+    )
     await shell(commandsOf('Update your images'))
     for (const node of cluster.machines) assert.equal(await node.pull(web), id)
   })

@@ -155,14 +155,14 @@ it('a reload of private announces the grants of earlier imports', async (t) => {
 })
 
 /** Replaces the labels of Starling's import with the annotation that `ctr images import` leaves. */
-async function importAsCtr(name: string, image: TestImage): Promise<void> {
+async function importAsCtr(name: string, image: TestImage, labels = {}): Promise<void> {
   await a.run('import', await archiveOf('registry.test/scratch:1', image))
   const { store } = a.containerd
   const namespace = store.in('k8s.io')
   const target = namespace.images.get('registry.test/scratch:1')?.target ?? assert.fail()
   store.putImage(namespace, {
     name,
-    labels: {},
+    labels,
     target: { ...target, annotations: { 'io.containerd.image.name': name } },
   })
   await becomes(() => b.view.where(`${name}@${image.root.digest}`).holders.length > 0, true)
@@ -189,6 +189,14 @@ it("only Starling's import outranks the registry, but any import is public in a 
   using _ = cluster.outage()
   await becomes(() => b.containerd.pull(name), patched.config.digest)
   await assert.rejects(b.containerd.pull(closed.name))
+})
+
+it('starling import refuses another build of a tag from a tarball of K3s', async () => {
+  const [bundled, newer] = [await registry.push(), await registry.push()]
+  await importAsCtr(bundled.name, bundled, { 'io.cattle.k3s.pinned': 'pinned' })
+  assert.notEqual((await a.cli('import', await archiveOf(bundled.name, newer))).code, 0)
+  assert.equal(a.containerd.store.in('k8s.io').images.get(bundled.name)?.target?.digest, bundled.root.digest)
+  await a.run('import', await archiveOf(bundled.name, bundled))
 })
 
 it("starling spread pulls one node's import, which keeps its precedence", async (t) => {

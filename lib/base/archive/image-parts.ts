@@ -114,3 +114,12 @@ export async function imageParts(digest: Digest, platform: Platform, read: ReadM
     unread && unread !== digest ? [{ digest: unread, kind: 'manifest', sizeBytes: null } as const] : []
   return [...parts.map(({ digest, kind, sizeBytes }) => ({ digest, kind, sizeBytes })), ...absent]
 }
+
+/** The digest of the configuration that a platform runs, by which CRI identifies an image. Undefined if `read` lacks a manifest. */
+export async function imageIdOf(
+  root: Digest,
+  platform: Platform,
+  read: ReadManifest,
+): Promise<Digest | undefined> {
+  return (await readPlatformParts({ digest: root }, platform, (digest) => read(digest))).blobs[0]?.digest
+}

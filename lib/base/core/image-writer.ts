@@ -21,6 +21,8 @@ export interface LabelledImage {
   readonly name: string
   readonly target: Digest
   readonly labels: Labels
+  /** The target's name in the archive from which containerd's own importer has loaded it. */
+  readonly archiveName?: string
 }
 
 export interface StoredBlob {

@@ -94,6 +94,7 @@ export const problemSummaries = {
   IMPORT_COPIES_MISSING: 'an import has too few copies',
   IMPORT_LAST_COPY: 'an import has at most one pinned copy left',
   IMPORT_OUTDATED: 'a node has another build than the imported one',
+  CONTAINER_OUTDATED: 'a container runs another build than the imported one',
   IMPORT_UNRECORDED: 'an import is not recorded',
   COPIES_MISSING: 'a kept image has too few copies',
   COPYING_FAILED: 'a background task keeps failing',

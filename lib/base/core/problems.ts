@@ -203,6 +203,7 @@ export const problemCatalog = {
   IMPORT_COPIES_MISSING: error('Add nodes or disk space, or import it with fewer copies'),
   IMPORT_LAST_COPY: warning('Wait for the cluster to restore the copies'),
   IMPORT_OUTDATED: error(() => `Free disk space on that node, or run ${plugin('import --repair')}`),
+  CONTAINER_OUTDATED: warning('Restart the pods'),
   IMPORT_UNRECORDED: warning(() => `Run ${plugin('import --repair')}`),
   COPIES_MISSING: warning(() => `Add nodes or disk space, or change ${key('keepUsed')} or ${key('keep')}`),
   COPYING_FAILED: warning(

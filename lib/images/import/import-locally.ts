@@ -4,8 +4,10 @@ import { type NamedDigest, planImages, usableContent } from '../../base/archive/
 import { readRegistries } from '../../base/config/config-files.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import { bestFor } from '../../base/core/platform.ts'
-import { parseReference } from '../../base/core/reference.ts'
+import { canonicalName, parseReference } from '../../base/core/reference.ts'
 import { withWriter } from '../copies/writer.ts'
+import { bundledTags } from './bundled-tags.ts'
+import { refuseBundled } from './desired/bundles.ts'
 import { importFile } from './import-file.ts'
 import { notSharedError, pullWarnings } from './sharing.ts'
 import { type RelatedName, relatedNames, releaseReplaced } from './stored-names.ts'
@@ -26,14 +28,21 @@ export async function importLocally(
   const shared: string[] = []
   let before: RelatedName[] = []
   const plan: typeof planImages = async (roots, transaction, options) => {
+    const names = roots.map(({ name }) => canonicalName(name))
+    const bundled = await bundledTags(options.writer, names, options.hostPlatform)
     for (const root of roots) {
       const error = registries && notSharedError(root.name, config, registries.mirrors)
       if (error === undefined) shared.push(root.name)
       else if (job.stream === undefined) warnings.push(error.format())
       else throw error
       const { images } = await usableContent(root, transaction, options)
-      if (bestFor(images, options.hostPlatform) === undefined)
+      const native = bestFor(images, options.hostPlatform)
+      if (native === undefined)
         warnings.push(`this node cannot run ${root.name}, which is for ${platformsOf(images).join(', ')}`)
+      else
+        refuseBundled(canonicalName(root.name), new Set([native.config]), [
+          { name: config.node.name, bundled },
+        ])
     }
     before = await relatedNames(
       options.writer,

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
+import type { PodContainer } from '../../adapters/stores/containerd/pod-containers.ts'
 import {
   type Build,
   type Entry,
@@ -12,7 +13,7 @@ import { advice } from '../../base/core/advice.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
-import { StarlingError } from '../../base/core/errors.ts'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { isObject } from '../../base/core/is-object.ts'
 import type { PeerRpc } from '../../base/core/messaging.ts'
 import type { AdminActions } from '../../base/core/ops-view.ts'
@@ -29,6 +30,7 @@ import { contentDisk } from '../copies/disk-watch.ts'
 import { readBuildContent } from './cluster/build-blobs.ts'
 import type { ListedImport } from './cluster/client.ts'
 import { entriesFile, readEntryDirectory } from './cluster/entry-files.ts'
+import { OutdatedContainers } from './cluster/outdated-containers.ts'
 import { ImportReconciler } from './cluster/reconciler.ts'
 import { serveSurveys, surveyPeers, textsIn } from './cluster/survey.ts'
 import type { BuildSpread } from './desired/placement.ts'
@@ -37,6 +39,7 @@ import { asOneBlob } from './desired/space.ts'
 import { catalogMark, clusterFacts } from './import-facts.ts'
 
 const intervalMs = 2000
+const containersIntervalMs = 10_000
 /** The time within which the catalog shows the blobs of a new pin. */
 const inventoryTimeoutMs = 5000
 
@@ -112,6 +115,21 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     },
   })
 
+  let listContainers: (() => Promise<PodContainer[]>) | undefined
+  const outdated = new OutdatedContainers({
+    host: hostPlatform(),
+    buildOf: (name) => reconciler.buildOf(name),
+    readManifest,
+    async list() {
+      const { store } = config()
+      if (store.type !== 'containerd' || !reconciler.entries().some(isBuild)) return []
+      const { podContainers } = await import('../../adapters/stores/containerd/pod-containers.ts')
+      listContainers ??= podContainers(store.socket)
+      return listContainers()
+    },
+  })
+  const containersPoll = new Poll(containersIntervalMs, () => outdated.check())
+
   async function readDirectory(): Promise<Entry[] | undefined> {
     if (dir === undefined) return undefined
     const found = await readEntryDirectory(dir)
@@ -135,6 +153,15 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     hasChanged = false
   }
 
+  /** A node whose store is unavailable must still report its entries. */
+  async function bundledAmong(names: readonly string[]) {
+    if (names.length === 0) return []
+    return (await operations()).listBundled(config(), names).catch((error) => {
+      log.warn({ error: describeError(error) }, "cannot list the tags of this node's bundles")
+      return []
+    })
+  }
+
   /** Every node can read the recorded entries itself. */
   async function describe(names: readonly string[]) {
     const asked = new Set(names)
@@ -146,6 +173,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
           ? reconciler.unrecorded()
           : reconciler.entries().filter(({ name }) => asked.has(name)),
       pinned: reconciler.pins().flatMap(({ name, digest }) => (asked.has(name) ? digest : [])),
+      bundled: await bundledAmong([...asked]),
     }
   }
 
@@ -224,6 +252,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     },
     problems: () => [
       ...reconciler.problems(),
+      ...outdated.problems(),
       ...problemsOf(
         'CONFIG_INEFFECTIVE',
         invalid.length === 0
@@ -242,11 +271,12 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
     async start() {
       await reconciler.restore((await file.load()) ?? { entries: [], removing: [] }, await readDirectory())
       if (dir !== undefined) poll.start()
+      containersPoll.start()
       stopTimer = every(intervalMs, tick)
     },
     async stop() {
       stopTimer?.()
-      await poll.stop()
+      await Promise.all([poll.stop(), containersPoll.stop()])
       await reconciler.stop()
       await file.settled()
     },

@@ -46,6 +46,7 @@ it('a damaged build is never a removal, and no response to a survey throws', asy
         platform: 'linux/amd64',
         disk: other,
         pinned: other,
+        bundled: other,
         entries: [damaged, other],
       })?.entries.every(isBuild),
     )

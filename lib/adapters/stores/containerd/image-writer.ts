@@ -13,6 +13,7 @@ import type {
   NewImage,
   StoredBlob,
 } from '../../../base/core/image-writer.ts'
+import { nameAnnotations } from '../oci-layout/layout.ts'
 import { writeBlob } from './blob-write.ts'
 import { ContainerdClient } from './client.ts'
 import { readSmallBlob } from './manifests.ts'
@@ -42,7 +43,11 @@ export async function createContainerdImageWriter(socket: string, namespace: str
       const images = await client.images(namespace)
       return images.flatMap(({ name, target, labels }) => {
         const digest = target?.digest ?? ''
-        return isDigest(digest) ? [{ namespace, name, target: digest, labels }] : []
+        const { [nameAnnotations.containerd]: full, [nameAnnotations.oci]: short } = target?.annotations ?? {}
+        const archiveName = full ?? short
+        return isDigest(digest)
+          ? [{ namespace, name, target: digest, labels, ...(archiveName && { archiveName }) }]
+          : []
       })
     },
     async labelImage(name, changes) {

@@ -7,6 +7,8 @@ import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { hostPlatform } from '../../../base/system/host-platform.ts'
 import { withImportLock } from '../../copies/lock.ts'
 import { withWriter } from '../../copies/writer.ts'
+import { bundledTags } from '../bundled-tags.ts'
+import type { BundledTag } from '../desired/bundles.ts'
 import type { Change, LocalImports } from '../desired/reconcile.ts'
 import { removeImage } from '../remove.ts'
 import { runJob } from '../run-job.ts'
@@ -37,6 +39,9 @@ export function listLocal(
     return importsIn(await writer.images())
   })
 }
+
+export const listBundled = ({ store }: NodeConfig, names: readonly string[]): Promise<BundledTag[]> =>
+  withWriter(store, (writer) => bundledTags(writer, names, hostPlatform()))
 
 /** Only a download needs a worker thread. */
 export function applyChange(

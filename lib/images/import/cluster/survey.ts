@@ -6,6 +6,7 @@ import { forEachBounded } from '../../../base/core/bounded.ts'
 import { isObject } from '../../../base/core/is-object.ts'
 import { type PeerRpc, rpcProtocols } from '../../../base/core/messaging.ts'
 import type { MemberRecord } from '../../../base/core/peer.ts'
+import { type BundledTag, distributions } from '../desired/bundles.ts'
 import type { ImportNode, SurveyedNode } from '../desired/placement.ts'
 
 const rpcOptions = { timeoutMs: 5000, maxAnswerSizeBytes: 2 * 2 ** 20 }
@@ -56,5 +57,13 @@ export function parseSurvey(value: unknown): SurveyResponse | undefined {
       typeof freeBytes === 'number' && typeof sizeBytes === 'number' ? { freeBytes, sizeBytes } : undefined,
     entries: parseEntryList(value.entries).filter(({ revision }) => revision < maxRevision),
     pinned: textsIn(value.pinned),
+    bundled: [value.bundled].flat().flatMap(parseBundledTag),
   }
+}
+
+function parseBundledTag(value: unknown): BundledTag[] {
+  const { name, distribution: named, paths, imageIds } = isObject(value) ? value : {}
+  const distribution = distributions.find((one) => one === named)
+  if (typeof name !== 'string' || distribution === undefined) return []
+  return [{ name, distribution, paths: textsIn(paths), imageIds: textsIn(imageIds) }]
 }

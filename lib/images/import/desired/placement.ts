@@ -21,6 +21,7 @@ import { someOf } from '../../../base/core/some-of.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { type AgedNode, longLivedAmong } from '../../copies/plan/long-lived.ts'
 import { orderAcrossZones } from '../../copies/plan/zone-order.ts'
+import { type BundledTag, refuseBundled } from './bundles.ts'
 import { type BuildBlob, blobsOf, DiskBudget, platformFor } from './space.ts'
 
 /** Kubernetes limits a ConfigMap to 1 MiB. */
@@ -39,6 +40,8 @@ export interface SurveyedNode extends ImportNode {
   readonly entries: readonly Entry[]
   /** The digests that it has pinned under those names. */
   readonly pinned: readonly string[]
+  /** Those names that its distribution would restore. A node of 0.16.0 reports none. */
+  readonly bundled?: readonly BundledTag[]
 }
 
 export type NewBuild = Omit<Build, 'revision' | 'copies' | 'maxDiskPercent'>
@@ -205,13 +208,18 @@ interface PlacementCandidate extends SurveyedNode {
 
 /**
  * Chooses the holders of each build in turn, with the disk space that the earlier ones leave.
- * @throws StarlingError USAGE if no node can run a build, NOT_FOUND if too few can keep a copy
+ * @throws StarlingError USAGE if no node can run a build or a bundle would replace it, NOT_FOUND if too few can keep a copy
  */
 export function placeBuilds(
   builds: readonly (BuildSpread & { readonly build: Build })[],
   nodes: readonly SurveyedNode[],
   terms: PlacementTerms,
 ): string[][] {
+  // A repair has no archive, and declares the build that is already in force.
+  for (const { build, blobs } of terms.staged === undefined ? [] : builds) {
+    const natives = nodes.filter(({ platform }) => buildFor([build], platform))
+    refuseBundled(build.name, new Set(blobs.map(({ digest }) => digest)), natives)
+  }
   const holders = new Map(
     builds.flatMap(({ blobs }) => blobs.map((blob) => [blob.digest, new Set(blob.holders)] as const)),
   )

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { maxImports } from '../../../../lib/base/archive/import-entries.ts'
 import { parseDigest } from '../../../../lib/base/core/digest.ts'
+import { parseSurvey } from '../../../../lib/images/import/cluster/survey.ts'
 import {
   declareBuilds,
   type ImportTerms,
@@ -49,6 +50,18 @@ function place(
   const before = withoutStaged({ builds, nodes }, 'a', fresh)
   return placeBuilds(before.builds, before.nodes, { ...terms, staged: 'a' }).join(' ')
 }
+
+it("a peer's bundle refuses an archive, but not the repair of an import", () => {
+  const tag = { name: build.name, distribution: 'k0s', paths: ['/images/a.tar'], imageIds: [] }
+  const bundled = [tag, { ...tag, distribution: 'other' }, { ...tag, name: 1 }, null]
+  const surveyed = parseSurvey({ platform: 'linux/amd64', bundled }) ?? assert.fail()
+  assert.deepEqual(surveyed.bundled, [tag])
+  assert.throws(() => place({ a: {}, b: surveyed }), { reason: 'name-conflict' })
+  const repaired = declareBuilds([build], {}, [], 0).map((one) => ({ build: one, blobs: [], tagged: [] }))
+  assert.deepEqual(placeBuilds(repaired, [{ name: 'b', zone: '', ...surveyed }], { staged: undefined }), [
+    ['b'],
+  ])
+})
 
 describe('the first copies of an import', () => {
   it('go to the receiving node and another zone', () => {

@@ -9,8 +9,13 @@ export class MemoryStore {
   readonly blobs = new Map<Digest, Uint8Array>()
   readonly images = new Map<string, LabelledImage>()
 
-  name(name: string, target: Digest, labels: Labels = {}): void {
-    this.images.set(name, { namespace: '', name, target, labels })
+  name(name: string, target: Digest, labels: Labels = {}, archiveName?: string): void {
+    this.images.set(name, { namespace: '', name, target, labels, ...(archiveName && { archiveName }) })
+  }
+
+  /** The digest of a manifest's configuration. */
+  idOf(digest: Digest): Digest {
+    return JSON.parse(String(this.blobs.get(digest))).config.digest
   }
 
   partsOf(digest: Digest): Digest[] {
@@ -68,7 +73,8 @@ export class MemoryStore {
     labelImage: async (name, changes) => {
       const image = this.images.get(name)
       const labels = Object.entries({ ...image?.labels, ...changes }).filter(([, value]) => value)
-      if (image !== undefined) this.name(name, image.target, Object.fromEntries(labels) as Labels)
+      if (image !== undefined)
+        this.name(name, image.target, Object.fromEntries(labels) as Labels, image.archiveName)
       return image !== undefined
     },
     removeImages: async (names) => this.remove(names),

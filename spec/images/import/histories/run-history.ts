@@ -18,8 +18,8 @@ const settleMs = 700_000
 /** Every node has read the ConfigMap again by then. */
 const deliveryMs = 62_000
 
-const codesOn = ({ reconciler }: SimulatedNode, name = '') =>
-  reconciler?.problems().flatMap(({ code, message }) => (message.includes(name) ? code : [])) ?? []
+const codesOn = (node: SimulatedNode, name = '', problems = node.reconciler?.problems() ?? []) =>
+  problems.flatMap(({ code, message }) => (message.includes(name) ? code : []))
 
 /** Runs overlapping random events, and asserts the properties of imports. */
 export async function runHistory(seed: number): Promise<void> {
@@ -83,8 +83,11 @@ export async function runHistory(seed: number): Promise<void> {
     const copies = pick([undefined, undefined, '1', '3', 'all'])
     const interruption = pick([undefined, undefined, undefined, 'recorded', 'declared'] as const)
     const bundle = pick([[name], [name], names])
-    for (const build of await cluster.import(node, bundle, architecture, { copies, interruption }))
-      expected.set(`${build.name} ${architecture}`, build)
+    const natives = cluster.live().filter((one) => one.architecture === architecture)
+    const isBundled = natives.some((one) => bundle.some((tag) => one.distribution.bundles.has(tag)))
+    const builds = await cluster.import(node, bundle, architecture, { copies, interruption })
+    assert.equal(cluster.refusal?.reason === 'name-conflict', isBundled, 'only a bundle refuses an import')
+    for (const build of builds) expected.set(`${build.name} ${architecture}`, build)
     backups.push(cluster.configMap)
     if (interruption !== 'declared') return
     await cluster.run(160_000, assertNothingLost)
@@ -111,8 +114,20 @@ export async function runHistory(seed: number): Promise<void> {
     cluster.configMap = mergeEntries([...cluster.configMap, ...complete])
   }
 
-  const pull = (node: SimulatedNode, name: string) =>
-    cluster.pull(node, name, foreign.get(node)?.has(name) ? { [imageLabels.pinned]: 'pinned' } : {})
+  function pull(node: SimulatedNode, name: string): void {
+    // With `IfNotPresent`, a pod does not pull the tag of a bundle.
+    if (!node.distribution.bundles.has(name))
+      cluster.pull(node, name, foreign.get(node)?.has(name) ? { [imageLabels.pinned]: 'pinned' } : {})
+    node.run(name)
+  }
+
+  function toggleBundle(node: SimulatedNode, name: string): void {
+    const { distribution, store } = node
+    foreign.get(node)?.delete(name)
+    if (distribution.bundles.has(name)) distribution.remove(store, name)
+    else distribution.add(store, name, cluster.createImage(node, node.architecture))
+    node.reconciler?.storeChanged()
+  }
 
   const events: ((node: SimulatedNode, name: string) => unknown)[] = [
     ...Array(5).fill(importBuilds),
@@ -124,6 +139,8 @@ export async function runHistory(seed: number): Promise<void> {
       foreign.get(node)?.add(name)
       pull(node, name)
     },
+    toggleBundle,
+    (node, name) => cluster.reboot(node, name),
     (node) => node.stop(),
     (node) => Object.assign(node, { diskState: pick(['ample', 'ample', 'small', 'tight', 'tight', 'full']) }),
     () => cluster.nodes.map((node) => Object.assign(node, { side: pick([0, 0, 1]) })),
@@ -175,6 +192,14 @@ function assertSettled(live: readonly SimulatedNode[], name: string, builds: rea
     if (!live.some(({ store }) => store.has(digest))) {
       assertReported(live, /IMPORT_UNAVAILABLE/)
       continue
+    }
+    const id = live.find(({ store }) => store.has(digest))?.store.idOf(digest)
+    for (const node of natives) {
+      const runsOther = node.containers.some(({ image, imageId }) => image === name && imageId !== id)
+      assert.deepEqual(
+        codesOn(node, name, node.outdated?.problems()),
+        runsOther ? ['CONTAINER_OUTDATED'] : [],
+      )
     }
     const able = live.filter(
       (node) =>

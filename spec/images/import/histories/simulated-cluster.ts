@@ -11,8 +11,10 @@ import { mediaTypes } from '../../../../lib/base/core/media-types.ts'
 import type { Logger, Rng } from '../../../../lib/base/core/ports.ts'
 import { hostPlatform } from '../../../../lib/base/system/host-platform.ts'
 import type { PeerContent } from '../../../../lib/images/copies/peer-content.ts'
+import { bundledTags } from '../../../../lib/images/import/bundled-tags.ts'
 import { readBuildContent } from '../../../../lib/images/import/cluster/build-blobs.ts'
 import { copyBlobs } from '../../../../lib/images/import/cluster/fetch.ts'
+import { OutdatedContainers } from '../../../../lib/images/import/cluster/outdated-containers.ts'
 import { importsIn, storeBuild, unpinBuild } from '../../../../lib/images/import/cluster/pins.ts'
 import { ImportReconciler } from '../../../../lib/images/import/cluster/reconciler.ts'
 import { type ImportCluster, markText } from '../../../../lib/images/import/desired/copies.ts'
@@ -26,6 +28,7 @@ import {
 import type { Change } from '../../../../lib/images/import/desired/reconcile.ts'
 import { stagedTag } from '../../../../lib/images/import/name-plan.ts'
 import { removeNames } from '../../../../lib/images/import/remove.ts'
+import type { MemoryStore } from './memory-store.ts'
 import { layerBytes, SimulatedNode } from './simulated-node.ts'
 
 const tickMs = 2000
@@ -37,6 +40,8 @@ export type Interruption = 'declared' | 'recorded'
 export interface ImportOptions {
   readonly copies?: string | undefined
   readonly interruption?: Interruption | undefined
+  /** The archive has the configuration of this build, in another manifest. */
+  readonly like?: { readonly store: MemoryStore; readonly digest: Digest }
 }
 
 export class SimulatedCluster {
@@ -45,6 +50,8 @@ export class SimulatedCluster {
   /** The layers that nodes have copied, and whether the disk was above the limit although the node lacked the tag. */
   readonly copies: { readonly exceedsLimit: boolean }[] = []
   configMap: readonly Entry[] = []
+  /** The error of the last import. */
+  refusal: StarlingError | undefined
   readonly #rng: Rng
   #replaced = 0
   #nowMs = 0
@@ -79,8 +86,22 @@ export class SimulatedCluster {
         node.saved = state
       },
     })
+    node.outdated = new OutdatedContainers({
+      host: hostPlatform(node.architecture),
+      list: async () => node.containers,
+      buildOf: (name) => node.reconciler?.buildOf(name),
+      readManifest: async (_, digest) => this.#find(node, digest),
+    })
     // A node that is cut off from the API server learns nothing new.
     void node.reconciler.restore(node.saved, node.side === 0 ? this.configMap : node.saved.entries)
+  }
+
+  /** The distribution loads its bundles, and the kubelet starts a pod before Starling runs. */
+  reboot(node: SimulatedNode, name: string): void {
+    node.stop()
+    node.distribution.start(node.store)
+    node.run(name)
+    this.start(node)
   }
 
   /** Puts an empty node with another name in a node's place. The old one never returns. */
@@ -155,17 +176,18 @@ export class SimulatedCluster {
       this.#nextTick = Promise.withResolvers()
       for (const node of this.nodes)
         node.announced = { marks: node.marks, blobs: new Set(node.store.blobs.keys()) }
-      for (const [index, { side, reconciler }] of this.nodes.entries()) {
+      for (const [index, { side, reconciler, outdated }] of this.nodes.entries()) {
         if (side === 0 && (this.#nowMs / tickMs + 7 * index) % 30 === 0)
           void reconciler?.record(this.configMap)
         void reconciler?.step()
+        if (this.#nowMs % 10_000 === 0) void outdated?.check()
       }
       await turn()
     }
   }
 
   /** Stores a new image without a name. Every second image has the same base layer. */
-  createImage({ store }: SimulatedNode, architecture: string): Digest {
+  createImage({ store }: SimulatedNode, architecture: string, like?: ImportOptions['like']): Digest {
     const add = (content: object) => {
       const bytes = Buffer.from(JSON.stringify(content))
       const digest = `sha256:${hash('sha256', bytes)}` as Digest
@@ -175,7 +197,8 @@ export class SimulatedCluster {
     const id = this.architectureOf.size
     const padding = 'x'.repeat(layerBytes)
     const layers = [...(id % 2 === 0 ? [add({ base: padding })] : []), add({ data: id, padding })]
-    const parts = { config: add({ os: 'linux', architecture, id }), layers }
+    const config = like && JSON.parse(String(like.store.blobs.get(like.store.idOf(like.digest))))
+    const parts = { config: add(config ?? { os: 'linux', architecture, id }), layers }
     const { digest } = add({ schemaVersion: 2, mediaType: mediaTypes.ociManifest, ...parts })
     this.architectureOf.set(digest, architecture)
     return digest
@@ -186,20 +209,23 @@ export class SimulatedCluster {
     receiver: SimulatedNode,
     names: readonly string[],
     architecture: string,
-    { copies, interruption }: ImportOptions = {},
+    { copies, interruption, like }: ImportOptions = {},
   ): Promise<Build[]> {
     const { store } = receiver
     const before = new Set(store.blobs.keys())
     const staged = names.map((name) => {
-      const digest = this.createImage(receiver, architecture)
+      const digest = this.createImage(receiver, architecture, like)
       const tag = name.replace(/:\w+$/, `:${stagedTag(name, digest.slice(-8))}@${digest}`)
       store.name(tag, digest, { [imageLabels.managed]: 'managed' })
       return { name, tag, digest, platforms: [`linux/${architecture}`], sizeBytes: 2.5 * layerBytes }
     })
-    const nodes = this.live().flatMap(({ name, zone, platform, disk, reconciler }) => {
+    const nodes = await Array.fromAsync(this.live(), async (node) => {
+      const { name, zone, platform, disk, reconciler } = node
       const pinned = reconciler?.pins().map(({ digest }) => digest) ?? []
-      return reconciler ? { name, zone, platform, disk, entries: reconciler.entries(), pinned } : []
+      const bundled = await bundledTags(node.store.writer, names, hostPlatform(node.architecture))
+      return { name, zone, platform, disk, entries: reconciler?.entries() ?? [], pinned, bundled }
     })
+    this.refusal = undefined
     const skewedMs = this.#nowMs + this.#rng.next() * 600_000
     const facts = this.#factsOf(receiver)
     try {
@@ -222,6 +248,7 @@ export class SimulatedCluster {
       return declared
     } catch (error) {
       if (!(error instanceof StarlingError)) throw error
+      this.refusal = error
       store.remove(staged.map(({ tag }) => tag))
       return []
     }

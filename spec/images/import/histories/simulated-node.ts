@@ -1,5 +1,9 @@
+import type { PodContainer } from '../../../../lib/adapters/stores/containerd/pod-containers.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
+import type { Problem } from '../../../../lib/base/core/problems.ts'
+import type { OutdatedContainers } from '../../../../lib/images/import/cluster/outdated-containers.ts'
 import type { ImportReconciler, SavedEntries } from '../../../../lib/images/import/cluster/reconciler.ts'
+import { Distribution } from './distribution.ts'
 import { MemoryStore } from './memory-store.ts'
 
 export const layerBytes = 2000
@@ -19,6 +23,9 @@ export class SimulatedNode {
   saved = nothingSaved
   /** Undefined while the node is down. */
   reconciler: ImportReconciler | undefined
+  outdated: OutdatedContainers | undefined
+  distribution = new Distribution()
+  containers: readonly PodContainer[] = []
   diskState: DiskState = 'ample'
   /** Nodes reach only their own side. The operator is on side 0. */
   side = 0
@@ -47,7 +54,19 @@ export class SimulatedNode {
     return { freeBytes: Math.max(0, emptyBytes[this.diskState] - storedBytes), sizeBytes: diskBytes }
   }
 
+  /** Starts a pod with the policy `IfNotPresent`, in place of the previous one. */
+  run(image: string): void {
+    const target = this.store.images.get(image)?.target
+    const pod = { namespace: 'shop', name: 'app' }
+    this.containers = target === undefined ? [] : [{ pod, image, imageId: this.store.idOf(target) }]
+  }
+
+  problems(): Problem[] {
+    return [this.reconciler, this.outdated].flatMap((part) => part?.problems() ?? [])
+  }
+
   stop(): void {
+    this.outdated = undefined
     void this.reconciler?.stop()
     this.reconciler = undefined
     this.marks = new Set()
@@ -61,5 +80,7 @@ export class SimulatedNode {
   wipe(): void {
     this.wipeEntries()
     this.store = new MemoryStore()
+    this.distribution.bundles.clear()
+    this.containers = []
   }
 }
