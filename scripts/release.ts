@@ -1,19 +1,25 @@
 /**
- * `npm run release -- VERSION [--image REPOSITORY]` sets the version and writes the artifacts to
- * release/VERSION. `--image` sets the default image repository of the packaged chart.
+ * `npm run release -- VERSION` sets the version and writes the artifacts to release/VERSION.
+ *
+ *   --image REPOSITORY       the default image repository of the packaged chart
+ *   --url URL                the directory from which Krew downloads the archives; without it, Krew needs --archive
+ *   --executables DIRECTORY  takes the archives that `npm run executable` has built on each platform
  *
  * The build runs in a copy of the last commit, so a failure leaves the working tree unchanged. This script
  * never tags or pushes. The release workflow runs it on the tag and uploads the artifacts.
  */
-import { createHash } from 'node:crypto'
+import { hash } from 'node:crypto'
 import { existsSync, rmSync } from 'node:fs'
 import { copyFile, cp, mkdir, readdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
 import { parseDocument } from 'yaml'
 import { onEarlyExit, runOrFail } from '../spec/support/processes.ts'
 import { findProgram } from '../spec/support/requirements.ts'
+import { archiveName, packExecutable, platforms, staysUnsigned } from './executables.ts'
 import { projectDir, readPackageFile } from './project.ts'
+import { krewFile, krewManifest } from './release-krew.ts'
 import { makeSbom, packagesIn } from './release-sbom.ts'
 import { stampVersion } from './release-stamp.ts'
 
@@ -22,6 +28,12 @@ const versionPattern =
   /^(?:0|[1-9]\d*)(?:\.(?:0|[1-9]\d*)){2}(?:-(?:0|[1-9]\d*|\d*[a-z-][\da-z-]*)(?:\.(?:0|[1-9]\d*|\d*[a-z-][\da-z-]*))*)?$/i
 /** The version must fit into a membership record. */
 const maxVersionLength = 32
+
+interface ReleaseOptions {
+  readonly image?: string | undefined
+  readonly url?: string | undefined
+  readonly executables?: string | undefined
+}
 
 const git = async (...args: readonly string[]) => (await runOrFail('git', args, { cwd: projectDir })).stdout
 
@@ -70,12 +82,39 @@ async function packageChart(helm: string, stage: string, image: string | undefin
   return chart
 }
 
-/** Writes the artifacts to `out`. Returns each skipped artifact with the reason. */
+/**
+ * Builds the plugin's archives, or copies them from `prebuilt`. Returns a line about each one that is missing or unsigned.
+ * @throws Error if `prebuilt` lacks a required one
+ */
+async function addExecutables(dist: string, out: string, prebuilt: string | undefined): Promise<string[]> {
+  const notes: string[] = []
+  for (const platform of platforms) {
+    const name = archiveName(platform)
+    if (prebuilt === undefined) {
+      await packExecutable(dist, platform, out)
+      if (staysUnsigned(platform))
+        notes.push(`Unsigned: ${name}; on a Mac, run codesign --sign - kubectl-starling before you use it`)
+    } else if (existsSync(join(prebuilt, name))) await copyFile(join(prebuilt, name), join(out, name))
+    else if (platform.isOptional) notes.push(`Skipped: ${name} is not in ${prebuilt}`)
+    else throw new Error(`${name} is not in ${prebuilt}; run npm run executable on that platform`)
+  }
+  return notes
+}
+
+/** The SHA-256 of each file in `dir`, by its name. */
+async function checksums(dir: string): Promise<Map<string, string>> {
+  const sums = new Map<string, string>()
+  for (const name of (await readdir(dir)).sort())
+    sums.set(name, hash('sha256', await readFile(join(dir, name))))
+  return sums
+}
+
+/** Writes the artifacts to `out`. Returns a line about each one that is missing or unsigned. */
 async function buildArtifacts(
   stage: string,
   out: string,
   version: string,
-  image: string | undefined,
+  { image, url, executables }: ReleaseOptions & { readonly url: string },
 ): Promise<readonly string[]> {
   await mkdir(out)
   // The chart is quick, so a problem with it shows before the build.
@@ -89,15 +128,13 @@ async function buildArtifacts(
   await runOrFail(process.execPath, [join('scripts', 'build.ts'), dist], { cwd: stage })
   await runOrFail('npm', ['pack', '--silent', '--pack-destination', out], { cwd: dist })
   await copyFile(join(dist, 'THIRD-PARTY.txt'), join(out, 'THIRD-PARTY.txt'))
-  await copyFile(join(dist, 'bin', 'kubectl-starling'), join(out, 'kubectl-starling'))
   const bundled = packagesIn(await readFile(join(out, 'THIRD-PARTY.txt'), 'utf8'))
   await writeFile(join(out, `starling-${version}.cdx.json`), await makeSbom(stage, bundled))
-  const sums = (await readdir(out)).sort().map(async (name) => {
-    const hash = createHash('sha256').update(await readFile(join(out, name)))
-    return `${hash.digest('hex')}  ${name}\n`
-  })
-  await writeFile(join(out, 'SHA256SUMS'), (await Promise.all(sums)).join(''))
-  return helm === undefined ? ['the chart: helm is not installed'] : []
+  const notes = await addExecutables(dist, out, executables)
+  await writeFile(join(out, krewFile), krewManifest(version, url, await checksums(out)))
+  const sums = [...(await checksums(out))].map(([name, sum]) => `${sum}  ${name}\n`)
+  await writeFile(join(out, 'SHA256SUMS'), sums.join(''))
+  return helm === undefined ? [...notes, 'Skipped: the chart: helm is not installed'] : notes
 }
 
 /** Moves the artifacts and version changes into the working tree, and rolls back on failure. */
@@ -118,7 +155,7 @@ async function applyRelease(
   }
 }
 
-async function release(version: string, image: string | undefined): Promise<string> {
+async function release(version: string, options: ReleaseOptions): Promise<string> {
   const target = join(projectDir, 'release', version)
   await checkRelease(version, target)
   const stage = join(projectDir, '.tmp', `release-${process.pid}`)
@@ -128,13 +165,14 @@ async function release(version: string, image: string | undefined): Promise<stri
     await checkOut(stage)
     const changed = await stampVersion(stage, readPackageFile().version, version)
     const out = join(stage, 'out')
-    const skipped = await buildArtifacts(stage, out, version, image)
+    const { url = pathToFileURL(target).href } = options
+    const notes = await buildArtifacts(stage, out, version, { ...options, url })
     await applyRelease(stage, changed, out, target)
     const files = (await readdir(target)).map((name) => `  ${name}\n`).join('')
     const summary = [
       `release/${version} contains:\n${files}`,
-      `  The package is the same for amd64 and arm64.\n`,
-      ...skipped.map((what) => `Skipped: ${what}\n`),
+      `  The npm package is the same for amd64 and arm64.\n`,
+      ...notes.map((line) => `${line}\n`),
       changed.length === 0 ? '' : `Version updated in: ${changed.join(', ')}\n`,
     ].join('')
     if (await isTagged(version)) return summary
@@ -154,11 +192,11 @@ if (import.meta.main) {
   try {
     const { values, positionals } = parseArgs({
       allowPositionals: true,
-      options: { image: { type: 'string' } },
+      options: { image: { type: 'string' }, url: { type: 'string' }, executables: { type: 'string' } },
     })
     const [version = '', ...rest] = positionals
     if (rest.length > 0 || version === '') throw new Error('specify one version: npm run release -- 1.2.3')
-    process.stdout.write(await release(version, values.image))
+    process.stdout.write(await release(version, values))
   } catch (error) {
     process.stderr.write(`release: ${error instanceof Error ? error.message : String(error)}\n`)
     process.exitCode = 1

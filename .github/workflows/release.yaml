@@ -1,6 +1,7 @@
 # Publishes a version when its tag is pushed. `npm run release -- VERSION` prepares the commit to tag.
 #
 #   npm package, SBOM, checksums   assets of the GitHub release
+#   kubectl plugin, Krew manifest  assets of the GitHub release
 #   image (amd64 and arm64)        ghcr.io/OWNER/REPOSITORY:VERSION
 #   Helm chart                     oci://ghcr.io/OWNER/charts/starling
 #
@@ -25,8 +26,32 @@ jobs:
     with:
       release: true
 
+  # Each executable is built on its own platform, so that it starts once before its release, and macOS can sign it.
+  executables:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, macos-15-intel]
+    runs-on: ${{ matrix.runner }}
+    # The release omits this executable if it does not start. See `isOptional` in scripts/executables.ts.
+    continue-on-error: ${{ matrix.runner == 'macos-15-intel' }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: npm ci
+      - run: npm run executable
+      - uses: actions/upload-artifact@v7
+        with:
+          name: executable-${{ matrix.runner }}
+          path: release/*.tar.gz
+          if-no-files-found: error
+
   publish:
-    needs: [test, release-checks]
+    needs: [test, release-checks, executables]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     permissions:
@@ -55,13 +80,20 @@ jobs:
             echo "CHARTS=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}/charts"
           } >> "$GITHUB_ENV"
 
-      - name: Build the package and the chart
+      - uses: actions/download-artifact@v8
+        with:
+          pattern: executable-*
+          merge-multiple: true
+          path: ${{ runner.temp }}/executables
+
+      - name: Build the package, the chart and the Krew manifest
         run: |
           npm ci
-          npm run release -- "$VERSION" --image "$IMAGE"
+          npm run release -- "$VERSION" --image "$IMAGE" --executables "$RUNNER_TEMP/executables" \
+            --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
 
       # This comes before any upload, so that a repository that cannot attest publishes nothing.
-      - name: Attest the package and the other release files
+      - name: Attest the package, the executables and the other release files
         uses: actions/attest@v4
         with:
           subject-path: release/${{ env.VERSION }}/*

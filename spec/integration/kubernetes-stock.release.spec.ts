@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
+import { buildExecutable, executableName, hostPlatform } from '../../scripts/executables.ts'
+import { builtBin } from '../support/built.ts'
 import { containerdReleases, newestContainerd } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { starlingReference } from '../support/kube/chart.ts'
@@ -112,8 +114,9 @@ describe('nodes with the containerd settings of a platform', {
     await mkdir(missing)
     for (const name of ['node', 'npm'])
       await writeFile(join(missing, name), '#!/bin/sh\nexit 127\n', { mode: 0o755 })
+    await buildExecutable(dirname(dirname(await builtBin())), hostPlatform(), join(missing, executableName))
     const [commands = ''] = codeBlocks('docs/install/helm.md', 'sh', 'With Helm alone')
-    // The shell keeps its variables, and `repair` does need Node.js.
+    // The shell keeps its variables, and the workstation's own plugin needs Node.js.
     const output = await shell(
       `(PATH=${missing}:$PATH\n${commands.replace('registry.example.com', registryName)}\n)`,
     )

@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
+import { hash } from 'node:crypto'
 import { globSync } from 'node:fs'
-import { appendFile, chmod, mkdir, readdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { appendFile, chmod, mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
+import { fileURLToPath } from 'node:url'
 import { parse } from 'yaml'
+import { hostPlatform } from '../../scripts/executables.ts'
 import { packagesIn } from '../../scripts/release-sbom.ts'
 import { stampText } from '../../scripts/release-stamp.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
@@ -13,6 +16,16 @@ import { skipWithout } from '../support/requirements.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 
 const version = '7.8.9-rc.1'
+/** The first bytes of an executable for each platform, which include its format and its CPU type. */
+const headers = {
+  'linux-amd64': /^7f454c46.{28}3e00/,
+  'linux-arm64': /^7f454c46.{28}b700/,
+  'darwin-amd64': /^cffaedfe07000001/,
+  'darwin-arm64': /^cffaedfe0c000001/,
+}
+const archiveOf = (platform: string) => `kubectl-starling-${platform}.tar.gz`
+const archives = Object.keys(headers).map(archiveOf)
+const timeoutMs = 900_000
 
 describe('npm run release', { skip: skipWithout('git', 'npm', 'tar', 'sha256sum') }, () => {
   let folder: TempFolder
@@ -21,7 +34,7 @@ describe('npm run release', { skip: skipWithout('git', 'npm', 'tar', 'sha256sum'
   const release = (helm: string | undefined, ...args: readonly string[]): Promise<Outcome> => {
     const path = [...(helm === undefined ? [] : [dirname(helm)]), dirname(process.execPath), process.env.PATH]
     const command = ['run', '--silent', 'release', '--', ...args]
-    return runToEnd('npm', command, { cwd: clone, env: { ...process.env, PATH: path.join(':') } })
+    return runToEnd('npm', command, { cwd: clone, env: { ...process.env, PATH: path.join(':') }, timeoutMs })
   }
 
   before(async () => {
@@ -73,7 +86,8 @@ describe('npm run release', { skip: skipWithout('git', 'npm', 'tar', 'sha256sum'
     const files = [
       'SHA256SUMS',
       'THIRD-PARTY.txt',
-      'kubectl-starling',
+      'starling-krew.yaml',
+      ...archives,
       `starling-${version}.cdx.json`,
       `starling-${version}.tgz`,
     ]
@@ -115,6 +129,23 @@ describe('npm run release', { skip: skipWithout('git', 'npm', 'tar', 'sha256sum'
     assert.equal((await runOrFail('git', ['tag'], { cwd: clone })).stdout, '')
   })
 
+  it('packs an executable for each platform, which the Krew manifest lists with its checksum', async () => {
+    const out = join(clone, 'release', version)
+    const { spec } = parse(await readFile(join(out, 'starling-krew.yaml'), 'utf8'))
+    assert.deepEqual([spec.version, spec.platforms.length], [`v${version}`, archives.length])
+    for (const { selector, uri, sha256, bin } of spec.platforms) {
+      const platform = `${selector.matchLabels.os}-${selector.matchLabels.arch}` as keyof typeof headers
+      assert.equal(hash('sha256', await readFile(new URL(uri))), sha256)
+      await using unpacked = await tempFolder('plugin')
+      await runOrFail('tar', ['-xzf', fileURLToPath(uri)], { cwd: unpacked.path })
+      assert.deepEqual(await readdir(unpacked.path), ['LICENSE', 'LICENSE-nodejs', 'THIRD-PARTY.txt', bin])
+      const executable = join(unpacked.path, bin)
+      assert.match((await readFile(executable)).toString('hex', 0, 20), headers[platform])
+      if (platform !== `linux-${hostPlatform().arch}`) continue
+      assert.ok((await runOrFail(executable, ['--version'], { env: {} })).stdout.includes(version))
+    }
+  })
+
   it('builds an existing tag only from the tagged commit with the matching version', async () => {
     const git = (...args: string[]) => runOrFail('git', args, { cwd: clone })
     const current = readPackageFile().version
@@ -127,13 +158,23 @@ describe('npm run release', { skip: skipWithout('git', 'npm', 'tar', 'sha256sum'
     await git('tag', `v${current}`)
     const helm = await findOrFetch('helm')
     const image = 'registry.example.com/team/starling'
+    const prebuilt = join(clone, 'release', version)
+    const url = 'https://example.com/download'
+    await rm(join(prebuilt, archiveOf('darwin-amd64')))
+    const incomplete = await release(undefined, current, `--executables=${folder.path}`)
+    assert.match(incomplete.stderr, /kubectl-starling-linux-amd64\.tar\.gz is not in/)
+    const options = [`--image=${image}`, `--executables=${prebuilt}`, `--url=${url}/`]
     const { code, stdout, stderr } = await release(
       'path' in helm ? helm.path : undefined,
       current,
-      '--image',
-      image,
+      ...options,
     )
     assert.equal(code, 0, stderr)
+    const { spec } = parse(await readFile(join(clone, 'release', current, 'starling-krew.yaml'), 'utf8'))
+    assert.deepEqual(
+      spec.platforms.map(({ uri }: { uri: string }) => uri),
+      ['linux-amd64', 'linux-arm64', 'darwin-arm64'].map((platform) => `${url}/${archiveOf(platform)}`),
+    )
     assert.doesNotMatch(stdout, /git tag/)
     assert.equal(await status(), '')
     if (!('path' in helm)) return

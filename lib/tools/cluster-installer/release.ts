@@ -1,11 +1,10 @@
 import { mkdtempDisposable, readdir, readFile, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { parse, parseAllDocuments } from 'yaml'
 import { StarlingError } from '../../base/core/errors.ts'
-import { packageFileUrl } from '../../base/system/program-files.ts'
+import { chartDir, withChart } from './chart-files.ts'
 import { type HelmRecord, readRecords, writeChart } from './helm-records.ts'
 import type { HelmRelease, InstallFacts } from './plan/facts.ts'
 import { expiredRevisions, wasApplied } from './plan/history.ts'
@@ -15,7 +14,6 @@ import { cleanupName } from './plan/task-pods.ts'
 import { type ChartValues, withRemovalMarks } from './plan/values.ts'
 import type { ClusterTools } from './tools.ts'
 
-const chartDir = fileURLToPath(new URL('deploy/helm/starling', packageFileUrl))
 /** Helm's default timeout. An operation that has been pending for longer has lost its process. */
 const abandonedAfterMs = 5 * 60_000
 
@@ -128,10 +126,13 @@ export async function renderRelease(
 ): Promise<{ readonly objects: readonly KubeObject[]; readonly agent: DaemonSetObject }> {
   // `get --raw` would drop the path of a server behind a proxy, such as Rancher's.
   const { gitVersion } = JSON.parse(await tools.kubectl(['version', '--output=json'])).serverVersion
-  const args = ['template', nameOf(release), chartDir, '--values=-', `--kube-version=${gitVersion}`]
-  const text = await tools.helm(
-    [...args, ...apis.map((api) => `--api-versions=${api}`)],
-    JSON.stringify(values),
+  const options = [
+    '--values=-',
+    `--kube-version=${gitVersion}`,
+    ...apis.map((api) => `--api-versions=${api}`),
+  ]
+  const text = await withChart((dir) =>
+    tools.helm(['template', nameOf(release), dir, ...options], JSON.stringify(values)),
   )
   const objects = parseManifests(text)
   const agent = objects.find(isAgent) as DaemonSetObject
@@ -144,15 +145,16 @@ export async function renderRelease(
 
 /**
  * Installs or upgrades the release, without waiting for its pods. The values may contain credentials, so they are no arguments.
- * @param chart the chart's directory, and further options for Helm
+ * @param chart the chart's directory, and further options for Helm. Default: this version's chart
  * @returns the warnings in the chart's notes
  */
 export async function applyRelease(
   tools: ClusterTools,
   release: HelmRelease | undefined,
   values: ChartValues,
-  chart: readonly string[] = [chartDir],
+  chart?: readonly string[],
 ): Promise<string[]> {
+  if (chart === undefined) return withChart((dir) => applyRelease(tools, release, values, [dir]))
   const args = ['upgrade', '--install', nameOf(release), ...chart, '--reset-values', '--values=-']
   if (release !== undefined) {
     await discardAbandoned(tools, release.name)
