@@ -71,6 +71,13 @@ export const securityClaims: Readonly<Record<string, Readonly<Record<string, rea
   'other-modes': {
     'Each mode follows its rules': ['mirror/access/histories', 'mirror/access/public-settings'],
   },
+  'the-test-for-credentials': {
+    'A pull without credentials gets no private image, and no secret is logged': [
+      'mirror/access/users',
+      'mirror/admission/credential-tests',
+      'wiring/namespaces',
+    ],
+  },
   'proofs-of-an-outage': {
     'Only a proof of an outage counts': ['mirror/access/silent-registries', 'adapters/upstream/classify'],
   },
