@@ -108,11 +108,44 @@ describe('remove', () => {
     [1, 'registry.test/unknown', '--all-tags'],
     [1, 'registry.test/unknown', '--keep-image'],
   ] as const)
-    it(`refuses ${args.join(' ').slice(-40)}`, async (t) =>
-      assert.partialDeepStrictEqual(await runWithSteps(t, importedEverywhere, 'remove', ...args, '--yes'), {
-        code,
-        changes: [],
-      }))
+    it(`refuses ${args.join(' ').slice(-40)}`, async (t) => {
+      const outcome = await runWithSteps(t, importedEverywhere, 'remove', ...args, '--yes')
+      assert.deepEqual([outcome.code, outcome.changes], [code, []])
+    })
+
+  it('searches the nodes for other builds only with --all-builds, and otherwise keeps the name', async (t) => {
+    const steps = except({ entries: entriesOf(), survey: surveyOf(holdingOf(importedName, false)) })
+    for (const options of [[], ['--all-builds']]) {
+      const { code, requests } = await runWithSteps(t, steps, 'remove', importedName, ...options)
+      assert.deepEqual(
+        [code, requests.get('a: survey'), requests.get('a: remove')],
+        [
+          0,
+          { images: [importedName], allBuilds: options.map(() => importedName) },
+          { ended: [], deleted: [{ image: importedName, digests }] },
+        ],
+      )
+    }
+  })
+
+  it("reports each image's own holders, without a node that failed, and advises --yes without a terminal", async (t) => {
+    const empty = { ...holdingOf(importedName), stored: [] }
+    const steps = except({
+      'a: survey': surveyOf(holdingOf(importedName), holdingOf(other.name, false)),
+      'b: survey': surveyOf(empty, holdingOf(other.name, false)),
+      'b: remove': 'EOF',
+    })
+    const reportOf = async (option: string) => {
+      const args = ['remove', importedName, other.name, option, '--output=json']
+      const { images, missed } = JSON.parse((await runWithSteps(t, steps, ...args)).stdout)
+      return [...images.map(({ nodes, kept }: Record<string, string[]>) => [nodes, kept]), missed]
+    }
+    assert.deepEqual(await reportOf('--dry-run'), [[['a'], []], [['a', 'b'], []], []])
+    assert.deepEqual(await reportOf('--yes'), [[['a'], []], [['a'], []], ['b']])
+    t.mock.getter(process, 'stdin', () => ({ isTTY: false }))
+    const { output } = await runWithSteps(t, steps, 'remove', importedName)
+    assert.match(output, /last copies are on a\n.*add --yes/)
+  })
 })
 
 describe('import', () => {
