@@ -15,6 +15,7 @@ import type { PulledName } from '../mirror/access/rules/pulling-pods.ts'
 import { byDigest } from '../mirror/access/verdict.ts'
 import { withdrawalProblems } from '../mirror/access/withdrawal-problems.ts'
 import { FailedPulls } from '../mirror/activity/failed-pulls.ts'
+import { diagnose } from '../mirror/activity/rules/pull-failure.ts'
 import { buildFacts } from '../mirror/admission/build-facts.ts'
 import { checkInOutage, createPredictions } from '../mirror/admission/predictions.ts'
 import { ReplacedBuilds } from '../mirror/admission/replaced-builds.ts'
@@ -220,6 +221,10 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     ),
     settings: rules,
     isMirrored: parts.isMirrored,
+    diagnose: (known, secrets) =>
+      diagnose({ step: 'name', check: checkInOutage, ...known }, 'down', {
+        puller: { secrets, response: undefined },
+      }),
     isHeld,
     tagRules,
     filter,

@@ -13,7 +13,6 @@ import type { OpenImages } from '../access/open-images.ts'
 import type { ImageReason } from '../access/rules/image-access.ts'
 import type { PulledName } from '../access/rules/pulling-pods.ts'
 import type { HeldImage } from '../access/verdict.ts'
-import { diagnose } from '../activity/rules/pull-failure.ts'
 import type { ClusterBuilds } from '../tags/cluster-builds.ts'
 import type { MachineTags } from '../tags/machine-tags.ts'
 import { tagOf } from '../tags/pull-records.ts'
@@ -50,6 +49,11 @@ export interface PredictionsOptions {
   readonly isMirrored: (registry: string) => boolean
   readonly isHeld: (name: PulledName) => boolean
   readonly tagRules: (registry: string) => TagRules
+  /** Explains a name that an outage leaves unresolved, for a pod with these secrets. */
+  readonly diagnose: (
+    facts: { registry: string; isHeld: boolean; isPrivate: boolean; obstacle: Miss['obstacle'] },
+    secrets: readonly string[],
+  ) => { readonly reason: string; readonly fix: string }
   readonly filter: OfferFilter
   readonly clock: Clock
 }
@@ -124,16 +128,11 @@ export function createPredictions(options: PredictionsOptions) {
   ): PullPrediction {
     const { miss: code, obstacle, detail } = found
     const [isHeld, isPrivate] = [options.isHeld(name), code === 'private']
-    const facts = {
-      step: 'name',
-      registry: name.registry,
-      check: checkInOutage,
-      isHeld,
-      isPrivate,
-      obstacle,
-    } as const
-    const puller = { secrets: pullSecrets.map((secret) => `${namespace}/${secret}`), response: undefined }
-    const { reason, fix } = diagnose(facts, 'down', { puller })
+    const secrets = pullSecrets.map((secret) => `${namespace}/${secret}`)
+    const { reason, fix } = options.diagnose(
+      { registry: name.registry, isHeld, isPrivate, obstacle },
+      secrets,
+    )
     const cause = isHeld && !isPrivate ? detail : reason
     return { code, reason: obstacle?.subject ? `${cause} (${obstacle.subject})` : cause, fix }
   }
