@@ -46,7 +46,7 @@ export class OutdatedContainers {
 
   #importOf({ image }: PodContainer): Build | undefined {
     const reference = tryParseReference(image)
-    if (reference === undefined || reference.digest !== undefined) return undefined
+    if (reference === undefined) return undefined
     return this.#options.buildOf(formatReference({ ...reference, tag: reference.tag ?? 'latest' }))
   }
 

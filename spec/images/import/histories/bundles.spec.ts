@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { refuseBundled } from '../../../../lib/images/import/desired/bundles.ts'
 import { seededRng } from '../../../sim/random.ts'
 import { bundleFile, type Distribution } from './distribution.ts'
 import { SimulatedCluster } from './simulated-cluster.ts'
@@ -37,6 +38,7 @@ for (const kind of ['k0s', 'k3s', 'rke2'] as const)
       assert.equal(await isAccepted(), false)
       const place = kind === 'k0s' ? bundleFile : `/var/lib/rancher/${kind}/agent/images`
       assert.match(cluster.refusal?.message ?? '', new RegExp(`${b.name}.*${place}`))
+      assert.match(cluster.refusal?.format() ?? '', kind === 'k0s' ? /wait/ : new RegExp(`restart ${kind}`))
       await cluster.run(40_000)
       assert.deepEqual([cluster.configMap, b.store.images.get(name)?.target], [[], bundled])
 
@@ -124,6 +126,7 @@ it('a container is reported only while its tag has an import, and not if it name
   await cluster.import(a, [other], 'amd64')
   for (const [image, expected] of [
     [`${other}@${container.imageId}`, []],
+    ['', []],
     ['r.test/web', outdated],
     [other, outdated],
   ] as const) {
@@ -133,4 +136,20 @@ it('a container is reported only while its tag has an import, and not if it name
   }
   cluster.remove(other, true)
   assert.deepEqual(problemsOn(a), [])
+})
+
+it("a bundle's tag does not refuse the other tags of the same archive", () => {
+  const nodes = [{ name: 'a', bundled: [{ name, distribution: 'k3s', paths: [], imageIds: [] } as const] }]
+  assert.doesNotThrow(() => refuseBundled('r.test/web:1', new Set(), nodes))
+  assert.throws(() => refuseBundled(name, new Set(), nodes), { reason: 'name-conflict' })
+})
+
+it("a container is not reported while no node has the import's manifest", async () => {
+  const { cluster, a, b } = scene('k0s')
+  const [{ digest } = assert.fail()] = await cluster.import(a, ['r.test/web:1'], 'amd64')
+  a.store.blobs.delete(digest)
+  b.run(name)
+  a.containers = b.containers.map((one) => ({ ...one, image: 'r.test/web:1' }))
+  await cluster.run(10_000)
+  assert.deepEqual(a.outdated?.problems(), [])
 })
