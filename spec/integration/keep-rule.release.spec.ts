@@ -108,9 +108,6 @@ describe('the rule for kept copies, beside a containerd without Starling', { ski
   })
 
   it('a private image and its users outlast their period in an outage, and a shutdown of all nodes', async () => {
-    const image = await runPrivate('long/outage')
-    image.set(outage)
-    await collect()
     for (const node of nodes) {
       const config = parse(await readFile(node.starling.configFile, 'utf8'))
       await writeFile(
@@ -119,6 +116,9 @@ describe('the rule for kept copies, beside a containerd without Starling', { ski
       )
       await world.restart(node)
     }
+    const image = await runPrivate('long/outage')
+    image.set(outage)
+    await collect()
     await elapse(70_000, 'the period')
     await assertOnlyShopStarts(world.second, image)
     await collect()
