@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import type { RegistryControl } from '../../lib/base/core/lookup.ts'
 import { OfferFilter } from '../../lib/base/core/reference.ts'
 import { systemClock } from '../../lib/base/system/clock.ts'
@@ -36,7 +37,14 @@ export const noFlights: RegistryControlOptions['flights'] = {
 }
 
 /** An image without layers that suits every platform. */
-const artifact = Buffer.from(JSON.stringify({ schemaVersion: 2, layers: [] }))
+/** A manifest that needs no other blob, because it embeds its configuration. */
+export const artifact = Buffer.from(
+  JSON.stringify({
+    schemaVersion: 2,
+    config: { digest: `sha256:${hash('sha256', '{}')}`, size: 2, data: btoa('{}') },
+    layers: [],
+  }),
+)
 
 const ignore = () => {}
 

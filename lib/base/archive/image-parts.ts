@@ -1,32 +1,15 @@
 // The walk from an image's root through its indexes to its manifests (OCI image specification).
 
 import type { Digest } from '../core/digest.ts'
-import { isIndexMediaType, treeBounds } from '../core/image-tree.ts'
-import { parseManifest } from '../core/manifest.ts'
-import { bestFor, formatPlatform, type Platform } from '../core/platform.ts'
-import { type Descriptor, parseDescriptor, parseEntries, parseJson } from './documents.ts'
+import { treeBounds } from '../core/image-tree.ts'
+import type { Platform } from '../core/platform.ts'
+import type { Descriptor } from './documents.ts'
+import { type ManifestFields, manifestFields } from './manifest-fields.ts'
+import { type ImagePart, type ManifestEntry, readPullPlan } from './pull-plan.ts'
+
+export type { ImagePart, ManifestEntry }
 
 export type ReadManifest = (digest: Digest) => Promise<Uint8Array | undefined>
-
-interface ManifestFields {
-  /** Undefined if containerd would reject the document. */
-  readonly mediaType: string | undefined
-  readonly sizeBytes: number
-  /** Defined for an index. */
-  readonly entries: readonly Descriptor[] | undefined
-  /** The configuration, and then the layers. */
-  readonly blobs: readonly Descriptor[]
-}
-
-function manifestOf(bytes: Uint8Array): ManifestFields {
-  const { manifests, config, layers } = (parseJson(bytes) ?? {}) as Record<string, unknown>
-  const entries = Array.isArray(manifests) ? parseEntries(manifests) : undefined
-  const listed = entries ? [] : [config].concat(layers)
-  const blobs = listed.flatMap((blob) => parseDescriptor(blob) ?? [])
-  const type = parseManifest(bytes)?.mediaType
-  const isValid = blobs.length === listed.length && isIndexMediaType(type ?? '') === (entries !== undefined)
-  return { mediaType: isValid ? type : undefined, sizeBytes: bytes.length, entries, blobs }
-}
 
 /**
  * Yields each entry with its document, or with undefined if `read` lacks it. It skips the entries beyond the limit on nesting.
@@ -39,19 +22,12 @@ export async function* walkManifests<Entry>(
   depth = 0,
 ): AsyncGenerator<[Entry, ManifestFields | undefined]> {
   const bytes = await read(root)
-  const manifest = bytes && manifestOf(bytes)
+  const manifest = bytes && manifestFields(bytes)
   yield [root, manifest]
   if (manifest?.entries === undefined || depth === treeBounds.maxDepth) return
-  for (const entry of follow(manifest.entries, root)) yield* walkManifests(entry, read, follow, depth + 1)
+  const entries = manifest.entries.flatMap(({ descriptor }) => descriptor ?? [])
+  for (const entry of follow(entries, root)) yield* walkManifests(entry, read, follow, depth + 1)
 }
-
-/** A manifest or blob of an image. */
-export interface ImagePart extends Descriptor {
-  readonly kind: 'index' | 'manifest' | 'config' | 'layer'
-}
-
-/** An index describes its entries, whereas the root may have only a digest. */
-export type ManifestEntry = Pick<Descriptor, 'digest'> & Partial<Descriptor>
 
 /** One platform of an image, in the order of a pull. A layer can occur twice. */
 export interface PlatformParts {
@@ -63,39 +39,25 @@ export interface PlatformParts {
   readonly unread?: Digest
 }
 
-/** @param wanted a platform, or the digests of the entries that lead to one */
+/**
+ * Like `readPullPlan`, for a caller that reads only manifests. It does not check the platform of an entry that declares none.
+ * @param read also gets the embedded manifests, so that it can store them
+ */
 export async function readPlatformParts(
   root: ManifestEntry,
   wanted: Platform | readonly Digest[],
   read: (digest: Digest, entry: ManifestEntry) => Promise<Uint8Array | undefined>,
 ): Promise<PlatformParts> {
-  const manifests: ImagePart[] = []
-  const failed = (problem: string) => ({ manifests, blobs: [], problem })
-  let problem = `its indexes are nested more than ${treeBounds.maxDepth} levels deep`
-  function follow(entries: readonly Descriptor[]): ManifestEntry[] {
-    const chosen =
-      'os' in wanted
-        ? bestFor(entries, wanted)
-        : entries.find(({ digest }) => digest === wanted[manifests.length - 1])
-    if (chosen !== undefined) return [chosen]
-    const platforms = new Set(entries.flatMap(({ platform }) => (platform ? formatPlatform(platform) : [])))
-    problem = `the index ${manifests.at(-1)?.digest} has ${[...platforms].slice(0, 20).join(', ') || 'no image'}`
-    return []
-  }
-  for await (const [{ digest, platform }, found] of walkManifests(
+  const plan = await readPullPlan(
     root,
-    (one) => read(one.digest, one),
-    follow,
-  )) {
-    if (found === undefined) return { ...failed(`no node serves ${digest}`), unread: digest }
-    const { mediaType, sizeBytes, entries, blobs } = found
-    if (mediaType === undefined || blobs.length > treeBounds.maxDigests)
-      return failed(`${digest} is not a valid manifest`)
-    manifests.push({ kind: entries ? 'index' : 'manifest', mediaType, digest, sizeBytes, platform })
-    if (!entries)
-      return { manifests, blobs: blobs.map((blob, at) => ({ kind: at === 0 ? 'config' : 'layer', ...blob })) }
-  }
-  return failed(problem)
+    wanted,
+    async (digest, kind, { unread }) =>
+      kind === 'manifests' ? read(digest, unread?.entry ?? root) : undefined,
+    (bytes) => ({ ...manifestFields(bytes), embedded: undefined }),
+  )
+  const { manifests, blobs, problem, unread } = plan
+  if (unread?.kind !== 'manifests') return { manifests, blobs, ...(problem && { problem }) }
+  return { manifests, blobs, problem: `no node serves ${unread.entry.digest}`, unread: unread.entry.digest }
 }
 
 export function distinctParts(parts: readonly ImagePart[]): ImagePart[] {

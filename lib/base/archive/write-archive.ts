@@ -2,6 +2,7 @@ import { pack } from 'tar-stream'
 import { digestHex } from '../core/digest.ts'
 import type { ImageTarget } from '../core/image-writer.ts'
 import { mediaTypes } from '../core/media-types.ts'
+import type { Platform } from '../core/platform.ts'
 import { encodeJson, formatDescriptor } from './documents.ts'
 
 /** One platform of an image. */
@@ -10,6 +11,8 @@ export interface ArchiveImage {
   readonly name: string
   /** Further names of the same image. */
   readonly aliases?: readonly string[]
+  /** Undefined if the image declares none. */
+  readonly platform?: Platform | undefined
   readonly root: ImageTarget
   readonly config: ImageTarget
   readonly layers: readonly ImageTarget[]

@@ -289,3 +289,15 @@ export function isInCluster(
 ): boolean {
   return catalog.hasLocal(registry, digest) || catalog.findHolders(registry, digest, 1).holders > 0
 }
+
+/** Like `isInCluster`, but a peer in quarantine does not count. */
+export function isUsablyHeld(
+  catalog: Pick<CatalogService, 'hasLocal' | 'findHolders'>,
+  quarantine: { has(peerId: PeerId): boolean; size(): number },
+  registry: string,
+  digest: Digest,
+): boolean {
+  if (catalog.hasLocal(registry, digest)) return true
+  const { peers } = catalog.findHolders(registry, digest, quarantine.size() + 1)
+  return peers.some((peerId) => !quarantine.has(peerId))
+}

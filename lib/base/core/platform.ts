@@ -10,7 +10,7 @@ export interface Platform {
 
 /** Other names of architectures, as containerd knows them (containerd/platforms, `normalizeArch`). */
 const otherNames = new Map<string, readonly [architecture: string, variant?: string]>([
-  ['i386', ['386']],
+  ['i386', ['386', '']],
   ['x86_64', ['amd64']],
   ['x86-64', ['amd64']],
   ['aarch64', ['arm64']],
@@ -27,8 +27,8 @@ const newestVariant = 9
 function normalised(os: string, architecture: string, variant: string): Platform {
   const name = architecture.toLowerCase()
   const [known, ownVariant = variant.toLowerCase()] = otherNames.get(name) ?? [name]
-  const version = /^\d/.test(ownVariant) && known.startsWith('arm') ? `v${ownVariant}` : ownVariant
-  const isUsual = version === '' || known === '386' || version === usualVariants.get(known)
+  const version = known.startsWith('arm') ? ownVariant.replace(/^v?(\d)(?:\.0)?$/, 'v$1') : ownVariant
+  const isUsual = version === '' || version === usualVariants.get(known)
   return {
     os: os.toLowerCase() === 'macos' ? 'darwin' : os.toLowerCase(),
     architecture: known,
@@ -95,10 +95,24 @@ function runnable({ os, architecture, variant }: Platform): readonly Kind[] {
     case 'arm':
       return older('arm', version || 7, 5)
     case 'arm64':
-      return [{ os, architecture, variant }, { os, architecture, variant: undefined }, ...older('arm', 8, 5)]
+      return [
+        ...arm64Variants(variant).map((one) => ({ os, architecture, variant: one })),
+        ...older('arm', 8, 5),
+      ]
     default:
       return [{ os, architecture, variant }]
   }
+}
+
+/** Version 9.N includes version 8.(N + 5). */
+function arm64Variants(variant = 'v8'): (string | undefined)[] {
+  const [, major, digit = '0'] = /^v([89])(?:\.(\d))?$/.exec(variant) ?? []
+  if (major === undefined) return [variant, undefined]
+  const from = (name: string, minor: number) =>
+    Array.from({ length: minor }, (_, index) => `${name}.${minor - index}`)
+  const minor = Number(digit)
+  if (major === '8') return [...from('v8', minor), undefined]
+  return [...from('v9', minor), 'v9', ...from('v8', Math.min(9, minor + 5)), undefined]
 }
 
 function isSame(platform: Platform, wanted: Kind): boolean {

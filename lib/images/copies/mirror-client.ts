@@ -26,7 +26,7 @@ export interface MirrorRequest {
   /** The size of the requested blob, if it is known. */
   readonly sizeBytes?: number | undefined
   /** The platform to resolve a tag for. Defaults to the host platform. */
-  readonly platform?: Platform
+  readonly platform?: Platform | undefined
 }
 
 export type MirrorAnswer =

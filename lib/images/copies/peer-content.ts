@@ -30,7 +30,11 @@ export interface PeerContentOptions extends Pick<DownloadRequest, 'nextId' | 'pi
 
 export interface MirrorContent extends PeerContent {
   /** The cluster's build of a reference. @throws StarlingError NOT_FOUND, PEER_UNREACHABLE */
-  resolve(reference: Reference, platform: Platform, failure?: typeof unavailable): Promise<ImageTarget>
+  resolve(
+    reference: Reference,
+    platform: Platform | undefined,
+    failure?: typeof unavailable,
+  ): Promise<ImageTarget>
 }
 
 /**

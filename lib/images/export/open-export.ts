@@ -54,22 +54,31 @@ export async function openExport(
   // The node's own images need neither a running node nor its certificates.
   const mirror = waitingForHolders(undo.use(localMirror(() => mirrorAccess(config))))
 
+  const isOwnPlatform = formatPlatform(platform) === formatPlatform(hostPlatform())
+
   async function plan(name: string): Promise<ArchiveImage> {
     const reference = parseReference(name)
     const cluster = peerContent(mirror, reference, { nextId: () => backgroundRequestId })
     const held = spellings.get(canonicalName(name)) ?? []
     const own = (held.find((record) => record.name === name) ?? held[0])?.target
     // This build is known to start Starling, whichever one the peers have under its tag.
-    const isProven = startup.includes(name) && formatPlatform(platform) === formatPlatform(hostPlatform())
+    const isProven = startup.includes(name) && isOwnPlatform
+    // Containerd specifies no platform, and the mirror then also resolves a tag to a foreign image that a node has pulled.
     const resolve = async () =>
-      reference.digest ?? (await cluster.resolve(reference, platform, cannotExport)).digest
-    const digest =
-      own !== undefined && isProven ? own : await resolve().catch((error) => own ?? Promise.reject(error))
+      reference.digest ??
+      (await cluster.resolve(reference, isOwnPlatform ? undefined : platform, cannotExport)).digest
+    const { digest, isPulled } =
+      own !== undefined && isProven
+        ? { digest: own, isPulled: false }
+        : await resolve().then(
+            (resolved) => ({ digest: resolved, isPulled: isOwnPlatform }),
+            (error) => (own === undefined ? Promise.reject(error) : { digest: own, isPulled: false }),
+          )
     // A manifest can list any digest, so a peer's image must not bypass the mirror's rules for this node's private layers.
     const isHeld = records.some(
       (record) => record.target === digest && isInRepository(record.name, reference),
     )
-    return planImage({ name, digest }, platform, isHeld ? [store, cluster] : [cluster])
+    return planImage({ name, digest, isPulled }, platform, isHeld ? [store, cluster] : [cluster])
   }
 
   const names = [...archiveNames(startup, references)]

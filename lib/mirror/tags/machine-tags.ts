@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache'
-import { parseDescriptor, parseEntries, parseJson } from '../../base/archive/documents.ts'
+import { fitOf, type PullPlan } from '../../base/archive/pull-plan.ts'
 import {
   type CatalogService,
   isInCluster,
@@ -8,24 +8,20 @@ import {
   type TagName,
 } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import { isObject } from '../../base/core/is-object.ts'
-import type { BlobName } from '../../base/core/lookup.ts'
-import { bestFor, formatPlatform, type Platform, readPlatform } from '../../base/core/platform.ts'
+import { isIndexMediaType } from '../../base/core/image-tree.ts'
+import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { type ImageIdentity, readIdentity } from './image-identity.ts'
+import { PlanCache, type ReadPart } from './plan-cache.ts'
 import { newestBuilds } from './rules/builds.ts'
-
-/** One image that a tag can resolve to, with its platform if it has one. */
-interface MachineImage {
-  readonly digest: Digest
-  readonly platform: Platform | undefined
-}
 
 /** A target of a tag, with the manifest that one platform would pull from it. */
 interface Side {
   readonly digest: Digest
   readonly holders: number
   readonly manifest: Digest
+  readonly plan: PullPlan
+  readonly platform: Platform
 }
 
 /**
@@ -60,64 +56,39 @@ export interface MachineTagOptions {
 export interface MachineTagsOptions {
   readonly catalog: Pick<CatalogService, 'findTag' | 'findHolders' | 'hasLocal'>
   readonly membership: Pick<MembershipService, 'get'>
-  /** Reads a verified manifest or config. Returns undefined if no holder serves it in time. */
-  readonly read: (
-    place: BlobName & { readonly kind: 'manifests' | 'blobs' },
-  ) => Promise<Uint8Array | undefined>
+  readonly read: ReadPart
   readonly machine: Platform
 }
 
-/** Limits on the images in the cache and in one index. */
-const maxKnownImages = 32_768
-const maxImages = 1024
-/** The limit on the configs and layers in the cache. */
-const maxKnownBlobs = 16_384
 const maxIdentities = 1024
 /** The limit on digests examined for one tag, because each can cost a request. */
 const maxSides = 8
-/** Limits the reads for index entries without a platform and for nested indexes. */
-const maxUnnamed = 8
-const maxDepth = 3
 
 /**
- * Resolves tags for a platform. The catalog maps a tag only to digests, so each digest's platforms are read from its
- * manifest and cached.
+ * Resolves tags for a platform. The catalog maps a tag only to digests, so each digest's pull is planned from its
+ * manifests.
  */
 export class MachineTags {
   readonly #options: MachineTagsOptions
-  readonly #known: LRUCache<Digest, readonly MachineImage[], Pick<TagName, 'registry' | 'repository'>>
-  /** The config and layers of each manifest. */
-  readonly #blobs: LRUCache<Digest, readonly Digest[], Pick<TagName, 'registry' | 'repository'>>
+  readonly #plans: PlanCache
   /** By manifest. Only disputes need them. */
   readonly #identities: LRUCache<Digest, ImageIdentity, Pick<TagName, 'registry' | 'repository'>>
 
   constructor(options: MachineTagsOptions) {
     this.#options = options
-    this.#known = new LRUCache({
-      maxSize: maxKnownImages,
-      sizeCalculation: (images) => images.length + 1,
-      fetchMethod: (digest, _, { context }) => this.#imagesOf(digest, context, 0),
-    })
+    this.#plans = new PlanCache(options.read)
     this.#identities = new LRUCache({
       maxSize: maxIdentities,
       sizeCalculation: () => 1,
       fetchMethod: (manifest, _, { context: { registry, repository } }) =>
         readIdentity(manifest, (digest, kind) => options.read({ registry, repository, digest, kind })),
     })
-    this.#blobs = new LRUCache({
-      maxSize: maxKnownBlobs,
-      sizeCalculation: (blobs) => blobs.length + 1,
-      async fetchMethod(digest, _, { context: { registry, repository } }) {
-        const bytes = await options.read({ registry, repository, digest, kind: 'manifests' })
-        return bytes && blobsOf(parseJson(bytes))
-      },
-    })
   }
 
   /** Resolves a tag, first reading any manifests that are not cached. */
   async find(name: TagName, options: MachineTagOptions = {}): Promise<MachineTag> {
     const found = this.#lookUp(name, options)
-    const reading = this.#readUnknown(name, found)
+    const reading = this.#readUnknown(name, found, options)
     if (reading.length > 0) await Promise.all(reading)
     if (found.state === 'disputed') await this.#readRivals(name, found, options)
     return this.#narrow(name, found, options)
@@ -128,11 +99,8 @@ export class MachineTags {
    * The list ends at a manifest that no holder serves.
    */
   async partsOf(name: TagName, digest: Digest, platform = this.#options.machine): Promise<Digest[]> {
-    const images = this.#known.get(digest) ?? []
-    const manifest = (bestFor(images, platform) ?? images.find(isPortable))?.digest
-    if (manifest === undefined) return [digest]
-    const blobs = await this.#blobs.fetch(manifest, { context: name }).catch(() => undefined)
-    return [...new Set([digest, manifest, ...(blobs ?? [])])]
+    const wanted = portableIn(this.#plans.known(digest, platform), platform) ?? platform
+    return requestedParts(await this.#plans.read(name, digest, wanted, hasBlobs))
   }
 
   /**
@@ -141,7 +109,7 @@ export class MachineTags {
    */
   known(name: TagName, options: MachineTagOptions = {}): MachineTag {
     const found = this.#lookUp(name, options)
-    if (this.#readUnknown(name, found).length > 0) return found
+    if (this.#readUnknown(name, found, options).length > 0) return found
     if (found.state === 'disputed') void this.#readRivals(name, found, options)
     return this.#narrow(name, found, options)
   }
@@ -157,35 +125,54 @@ export class MachineTags {
     return lookupOf(rank === undefined ? sides : sides.sort((a, b) => rank(b.digest) - rank(a.digest)))
   }
 
-  #readUnknown(name: TagName, found: TagLookup): Promise<unknown>[] {
+  #readUnknown(name: TagName, found: TagLookup, { platform = this.#options.machine }: MachineTagOptions) {
+    const isSufficient = (plan: PullPlan) => this.#isSelected(name, plan)
     return sidesOf(found)
-      .filter(({ digest }) => !this.#known.has(digest))
-      .map(({ digest }) => this.#known.fetch(digest, { context: name }).catch(() => undefined))
+      .filter(({ digest }) => !isSufficient(this.#plans.known(digest, platform)))
+      .map(({ digest }) => this.#plans.read(name, digest, platform, isSufficient))
+  }
+
+  /** Whether no document that a node holds can change the build's platform. An index usually declares it. */
+  #isSelected({ registry }: TagName, { unread, manifests }: PullPlan): boolean {
+    if (unread === undefined) return true
+    const { digest, platform, mediaType = '' } = unread.entry
+    if (manifests.length === 0) return false
+    const isDeclared = platform !== undefined && !isIndexMediaType(mediaType)
+    return isDeclared || !isInCluster(this.#options.catalog, registry, digest)
+  }
+
+  /** Whether a holder has failed to serve the root, or the configuration of a manifest without an index. */
+  #isUnread(name: TagName, plan: PullPlan): boolean {
+    return plan.manifests[0]?.kind !== 'index' && !this.#isSelected(name, plan)
   }
 
   /** Reads the facts by which different manifests for one platform are compared. Never rejects. */
   async #readRivals(context: TagName, found: TagLookup, options: MachineTagOptions): Promise<void> {
-    const manifests = [...new Set(this.#sidesFor(found, options).map(({ manifest }) => manifest))]
-    if (manifests.length < 2) return
+    const sides = this.#sidesFor(context, found, options)
+    if (new Set(sides.map(({ manifest }) => manifest)).size < 2) return
     await Promise.allSettled(
-      manifests.flatMap((one) => [
-        this.#blobs.fetch(one, { context }),
-        this.#identities.fetch(one, { context }),
+      sides.flatMap(({ digest, manifest, platform }) => [
+        this.#plans.read(context, digest, platform, hasBlobs),
+        this.#identities.fetch(manifest, { context }),
       ]),
     )
   }
 
-  #sidesFor(found: TagLookup, { platform = this.#options.machine, isPulled }: MachineTagOptions): Side[] {
-    const select = (pick: (images: readonly MachineImage[], root: Digest) => MachineImage | undefined) =>
-      sidesOf(found).flatMap(({ digest, holders }) => {
-        const own = pick(this.#known.get(digest) ?? [], digest)
-        return own === undefined ? [] : { digest, holders, manifest: own.digest }
-      })
-    const native = select((images) => bestFor(images, platform))
-    if (native.length > 0) return native
-    const portable = select((images) => images.find(isPortable))
-    if (portable.length > 0) return portable
-    return select((images, root) => images.find(({ digest }) => digest === root && isPulled?.(root)))
+  /** A native image takes precedence over a portable one, and that over a foreign one. */
+  #sidesFor(name: TagName, found: TagLookup, options: MachineTagOptions): Side[] {
+    const { platform: machine = this.#options.machine, isPulled } = options
+    const sides = sidesOf(found).flatMap(({ digest, holders }) => {
+      const own = this.#plans.known(digest, machine)
+      const portable = portableIn(own, machine)
+      const plan = portable ? this.#plans.known(digest, portable) : own
+      const isSuitable = portable !== undefined || plan.problem === undefined
+      if (!isSuitable || this.#isUnread(name, plan)) return []
+      const fit = portable ? 'portable' : fitOf(plan.platform, machine)
+      const last = plan.unread?.kind === 'manifests' ? plan.unread.entry : plan.manifests.at(-1)
+      return { digest, holders, manifest: last?.digest ?? digest, plan, platform: portable ?? machine, fit }
+    })
+    const { native, portable, foreign = [] } = Object.groupBy(sides, ({ fit }) => fit)
+    return native ?? portable ?? foreign.filter(({ digest }) => isPulled?.(digest))
   }
 
   /**
@@ -208,14 +195,14 @@ export class MachineTags {
     return this.#identities.get(manifest)?.id ?? manifest
   }
 
-  #narrow({ registry, repository, tag }: TagName, found: TagLookup, options: MachineTagOptions): MachineTag {
+  #narrow(tagName: TagName, found: TagLookup, options: MachineTagOptions): MachineTag {
+    const { registry, repository, tag } = tagName
     const { catalog, machine } = this.#options
     const { platform = machine, majority = false, rank, isOwn, isOpen } = options
     if (found.state === 'unknown') return found
     const isHeld = (digest: Digest) => isInCluster(catalog, registry, digest)
-    const isComplete = ({ manifest }: Side) =>
-      isHeld(manifest) && this.#blobs.get(manifest)?.every(isHeld) === true
-    const sides = this.#sidesFor(found, options)
+    const isComplete = ({ plan }: Side) => hasBlobs(plan) && requestedParts(plan).every(isHeld)
+    const sides = this.#sidesFor(tagName, found, options)
     const images = this.#distinctImages(sides, [isComplete, ({ digest }) => isOpen?.(digest) ?? true])
     if (majority && images.length > 1) {
       const builds = images.map((image) => {
@@ -224,7 +211,7 @@ export class MachineTags {
         return {
           timeSeconds: rank === undefined ? 0 : Math.max(...same.map(rank)) || createdSeconds,
           isComplete: isComplete(image),
-          hasManifest: isHeld(image.manifest),
+          hasManifest: image.plan.embedded.has(image.manifest) || isHeld(image.manifest),
           isOwn: isOwn !== undefined && same.some(isOwn),
           ...image,
         }
@@ -232,11 +219,15 @@ export class MachineTags {
       return lookupOf(newestBuilds(builds))
     }
     if (images.length > 0) return lookupOf(images)
-    const others = sidesOf(found).map(
-      ({ digest }) => `${this.#holdersOf(registry, digest)} ${describePlatforms(this.#known.get(digest))}`,
+    const plans = sidesOf(found).map(({ digest }) => {
+      const plan = this.#plans.known(digest, platform)
+      return { digest, offered: this.#isUnread(tagName, plan) ? undefined : plan.offered }
+    })
+    const others = plans.map(
+      ({ digest, offered }) => `${this.#holdersOf(registry, digest)} ${describePlatforms(offered)}`,
     )
     const name = `${registry}/${repository}:${tag}`
-    if (sidesOf(found).some(({ digest }) => !this.#known.has(digest)))
+    if (plans.some(({ offered }) => offered === undefined))
       return { state: 'foreign', isUnread: true, detail: `no holder served ${name}: ${others.join('; ')}` }
     return {
       state: 'foreign',
@@ -253,51 +244,24 @@ export class MachineTags {
     const all = catalog.hasLocal(registry, digest) ? ['this node', ...names] : names
     return all.length === 0 ? 'a node that has just left' : someOf(all, 3)
   }
-
-  /** Returns undefined if the manifest is currently unavailable. */
-  async #imagesOf(
-    digest: Digest,
-    place: Pick<TagName, 'registry' | 'repository'>,
-    depth: number,
-  ): Promise<MachineImage[] | undefined> {
-    const { registry, repository } = place
-    const { read, catalog } = this.#options
-    const bytes = await read({ registry, repository, digest, kind: 'manifests' })
-    if (bytes === undefined) return undefined
-    const document = parseJson(bytes)
-    // Containerd stores a web page under a tag if a registry sends it with the status 200, and a peer may announce that.
-    if (!isObject(document) || !(document.manifests ?? document.layers ?? document.config)) return []
-    if (!Array.isArray(document.manifests)) {
-      this.#blobs.set(digest, blobsOf(document))
-      const config = parseDescriptor(document.config)
-      const configBlob =
-        config && (await read({ registry, repository, digest: config.digest, kind: 'blobs' }))
-      if (config && !configBlob && isInCluster(catalog, registry, config.digest)) return undefined
-      return [{ digest, platform: configBlob && configPlatform(configBlob) }]
-    }
-    const images: MachineImage[] = []
-    const children = parseEntries(document.manifests.slice(0, maxImages))
-    for (const { platform, digest: child } of children) {
-      if (platform !== undefined && platform.os !== 'unknown') images.push({ digest: child, platform })
-    }
-    const unnamed = children.filter(({ platform }) => platform === undefined)
-    if (depth === maxDepth || unnamed.length > maxUnnamed) return [...images, ...unnamed]
-    const inner = await Promise.all(unnamed.map((child) => this.#imagesOf(child.digest, place, depth + 1)))
-    images.push(...inner.flatMap((own, index) => own ?? unnamed.slice(index, index + 1)))
-    // An artifact, such as a list of signatures, suits every platform.
-    return images.length === 0 ? [{ digest, platform: undefined }] : images
-  }
 }
 
-/** WebAssembly runs on any node with a suitable runtime, and artifacts declare `unknown`. A native image takes precedence over both. */
-function isPortable({ platform }: MachineImage): boolean {
-  return /^(?:wasm(?:32|64)?|unknown)$/.test(platform?.architecture ?? '')
+const hasBlobs = ({ blobs }: PullPlan) => blobs.length > 0
+
+function requestedParts({ manifests, blobs, unread, embedded }: PullPlan): Digest[] {
+  const all = [...manifests, ...blobs, ...(unread ? [unread.entry] : [])].map(({ digest }) => digest)
+  return [...new Set(all)].filter((digest) => !embedded.has(digest))
 }
 
-function blobsOf(manifest: unknown): Digest[] {
-  const { config, layers } = (manifest ?? {}) as Record<string, unknown>
-  const descriptors = [config, ...(Array.isArray(layers) ? layers.slice(0, maxImages) : [])]
-  return descriptors.flatMap((descriptor) => parseDescriptor(descriptor)?.digest ?? [])
+/**
+ * The platform for which a client can pull an index that has no image for the machine: WebAssembly, or `unknown` if it lists only
+ * artifacts. CRI rejects such an index, but Docker and `ctr` can specify the platform, and the mirror does not learn it.
+ */
+function portableIn({ problem, manifests, offered }: PullPlan, machine: Platform): Platform | undefined {
+  if (problem === undefined || manifests.length === 0) return undefined
+  const images = offered.filter(({ os }) => os !== 'unknown')
+  if (images.length > 0) return images.find((platform) => fitOf(platform, machine) === 'portable')
+  return offered[0] ?? machine
 }
 
 function sidesOf(found: TagLookup): readonly { readonly digest: Digest; readonly holders: number }[] {
@@ -305,23 +269,15 @@ function sidesOf(found: TagLookup): readonly { readonly digest: Digest; readonly
   return found.state === 'agreed' ? [found] : found.sides.slice(0, maxSides)
 }
 
-export function lookupOf(images: readonly Omit<Side, 'manifest'>[]): TagLookup {
+export function lookupOf(images: readonly Pick<Side, 'digest' | 'holders'>[]): TagLookup {
   if (images.length === 0) return { state: 'unknown' }
   const sides = images.map(({ digest, holders }) => ({ digest, holders }))
   const [only, ...more] = sides
   return only !== undefined && more.length === 0 ? { state: 'agreed', ...only } : { state: 'disputed', sides }
 }
 
-/** Matches an image without an index, which a registry serves to any client. Its variant matters only on 32-bit ARM. */
-function configPlatform(bytes: Uint8Array): Platform | undefined {
-  const platform = readPlatform(parseJson(bytes))
-  return platform === undefined || platform.architecture === 'arm'
-    ? platform
-    : { ...platform, variant: undefined }
-}
-
-function describePlatforms(images: readonly MachineImage[] | undefined): string {
-  if (images === undefined) return 'did not serve its manifest in time'
-  const names = images.flatMap(({ platform }) => (platform === undefined ? [] : [formatPlatform(platform)]))
-  return images.length === 0 ? 'has no image under it' : `has it only for ${someOf([...new Set(names)], 3)}`
+function describePlatforms(offered: readonly Platform[] | undefined): string {
+  if (offered === undefined) return 'did not serve its manifest in time'
+  const names = offered.flatMap((platform) => (platform.os === 'unknown' ? [] : formatPlatform(platform)))
+  return names.length === 0 ? 'has no image under it' : `has it only for ${someOf([...new Set(names)], 3)}`
 }

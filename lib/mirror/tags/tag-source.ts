@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import type { AnonymousProbeResult } from '../../adapters/upstream/registry-client.ts'
 import { rightsOf } from '../../base/core/client.ts'
-import type { CatalogService, TagName } from '../../base/core/cluster.ts'
+import { type CatalogService, isUsablyHeld, type TagName } from '../../base/core/cluster.ts'
 import type { StoreChange } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
 import { type BlobName, isMiss, type RequestReport } from '../../base/core/lookup.ts'
@@ -65,13 +65,13 @@ export class TagSource {
 
   /** Returns why the registry must resolve the tag, or undefined if peers may. */
   async whyRegistry(known: KnownTag): Promise<string | undefined> {
-    const { machineTags, probe, clock } = this.#options
+    const { catalog, quarantine, machineTags, probe, clock } = this.#options
     const { registry, repository, tag, digest, platform, startedMs } = known
     const inTime = <T>(work: Promise<T>) => upTo(startedMs + lookupBudgetMs - clock.monotonicMs(), work)
     const parts = (await inTime(machineTags.partsOf(known, digest, platform))) ?? [digest]
     const name = `${registry}/${repository}:${tag}`
     const attempt = this.#attemptOf(name, known, parts)
-    const gaps = parts.filter((part) => !this.#isHeld(registry, part))
+    const gaps = parts.filter((part) => !isUsablyHeld(catalog, quarantine, registry, part))
     const [lacking = [...attempt.unserved][0]] = gaps
     if (lacking === undefined) return undefined
     const result = (await inTime(probe({ registry, repository, tag }))) ?? 'unknown'
@@ -136,13 +136,5 @@ export class TagSource {
     // Each retry renews the entry, so that it cannot expire during the kubelet's backoff.
     this.#attempts.set(name, attempt)
     return attempt
-  }
-
-  #isHeld(registry: string, digest: Digest): boolean {
-    const { catalog, quarantine } = this.#options
-    if (catalog.hasLocal(registry, digest)) return true
-    return catalog
-      .findHolders(registry, digest, quarantine.size() + 1)
-      .peers.some((peerId) => !quarantine.has(peerId))
   }
 }

@@ -1,15 +1,15 @@
 import { walkManifests } from '../../base/archive/image-parts.ts'
 import { forEachBounded } from '../../base/core/bounded.ts'
-import { type CatalogService, type CatalogTag, isInCluster } from '../../base/core/cluster.ts'
+import type { CatalogTag } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
-import type { ManifestReader } from '../../mirror/wiring/manifest-reader.ts'
+import { type ServingNetwork, servableBuild } from '../../mirror/wiring/servable-build.ts'
 
 /** No further manifest is requested after this time. The digests that would be lost are reported regardless. */
 const budgetMs = 2500
 const concurrency = 16
 
-/** An image whose top-level manifest other nodes hold too, with the manifests that would lose a config or a layer. */
+/** An image that other nodes hold too, with the manifests that the cluster could no longer serve. */
 export interface PartialLoss {
   readonly image: CatalogTag
   readonly manifests: readonly Digest[]
@@ -21,9 +21,9 @@ export interface PartialLoss {
  */
 export async function partialLosses(
   { record: { peerId }, state }: Member,
-  catalog: Pick<CatalogService, 'allTags' | 'soleDigests' | 'hasLocal' | 'findHolders'>,
-  { read }: Pick<ManifestReader, 'read'>,
+  network: ServingNetwork,
 ): Promise<PartialLoss[]> {
+  const { catalog, manifests } = network
   const sole = Map.groupBy(catalog.soleDigests(peerId), ({ registry }) => registry)
   const soleIn = new Map(
     [...sole].map(([registry, all]) => [registry, new Set(all.map(({ digest }) => digest))]),
@@ -34,20 +34,23 @@ export async function partialLosses(
   async function affected({ registry, repository, digest: root }: CatalogTag): Promise<Digest[]> {
     const isSole = (part: Digest) => soleIn.get(registry)?.has(part) === true
     const isGone = (part: Digest) => isDown && isSole(part)
-    const isHeld = (part: Digest) => isSole(part) || isInCluster(catalog, registry, part)
+    // Every platform counts, because the catalog does not record which ones the nodes have.
     const walk = walkManifests(
       root,
       async (digest) =>
-        deadline.aborted || isGone(digest) ? undefined : read({ registry, repository, digest }),
+        deadline.aborted || isGone(digest) ? undefined : manifests.read({ registry, repository, digest }),
       // Attestations are not needed to run an image.
       (entries) => entries.flatMap(({ digest, platform }) => (platform?.os === 'unknown' ? [] : digest)),
     )
     const found: Digest[] = []
     for await (const [digest, manifest] of walk) {
-      const blobs = manifest?.blobs.map((blob) => blob.digest) ?? []
+      if (isGone(digest)) found.push(digest)
+      const { blobs = [] } = manifest ?? {}
+      if (blobs.length === 0 || !(isSole(digest) || blobs.some((blob) => isSole(blob.digest)))) continue
+      const { parts, missing } = await servableBuild({ registry, repository, digest }, network)
       // Containerd stores the manifests of other platforms without their layers. An incomplete manifest is no loss.
-      const isComplete = blobs.length > 0 && blobs.every(isHeld)
-      if (isGone(digest) || (isComplete && [digest, ...blobs].some(isSole))) found.push(digest)
+      if (missing.every(isGone) && parts.some((part) => !part.isEmbedded && isSole(part.digest)))
+        found.push(digest)
     }
     return found
   }

@@ -5,8 +5,9 @@ import type { DrainView } from '../../base/core/ops-view.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
 import { someOf } from '../../base/core/some-of.ts'
+import { reservedTags } from '../../cluster/catalog/replica/listed-names.ts'
 import type { BuildState } from '../../images/import/desired/reconcile.ts'
-import type { ManifestReader } from '../../mirror/wiring/manifest-reader.ts'
+import type { ServingNetwork } from '../../mirror/wiring/servable-build.ts'
 import { type PartialLoss, partialLosses } from './drain-parts.ts'
 import type { ViewSources } from './node-view.ts'
 
@@ -27,27 +28,28 @@ export function drainView(
     })
   }
   const { catalog } = sources
-  const { record, state } = findMember(node, sources)
+  const member = findMember(node, sources)
+  const { record, state } = member
   const onlyThere: DrainView['onlyThere'][number][] = []
   let onlyThereCount = 0
   for (const sole of catalog.soleDigests(record.peerId)) {
     onlyThereCount += 1
     if (onlyThere.length < maxListed) onlyThere.push(sole)
   }
-  const sole = onlyThereCount === 0 ? [] : imagesOnlyOn(record.peerId, sources)
+  const sole = imagesOnlyOn(member, onlyThereCount > 0, sources)
   const images = [...new Set([...sole, ...partial.map(({ image }) => image)].map(nameOfImage))]
-  const idOf = (image: CatalogTag) => `${nameOfImage(image)} ${image.digest}`
-  const inParts = new Set(partial.map(({ image }) => idOf(image)))
   // A node of another platform would count as a copy of the index, so the platform's manifest is copied instead.
   const copyAs = [
-    ...sole
-      .slice(0, maxListed)
-      .flatMap((image) => (inParts.has(idOf(image)) ? [] : [copyName(image, sources)])),
+    ...sole.slice(0, maxListed).map((image) => copyName(image, sources)),
     ...partial.flatMap(({ image, manifests }) =>
       manifests.map((digest) => nameOfImage({ ...image, tag: '', digest })),
     ),
   ]
-  const lost = `${onlyThereCount} ${onlyThereCount === 1 ? 'digest' : 'digests'} and ${images.length} ${images.length === 1 ? 'image' : 'images'}`
+  const imageCount = `${images.length} ${images.length === 1 ? 'image' : 'images'}`
+  const lost =
+    onlyThereCount > 0
+      ? `${onlyThereCount} ${onlyThereCount === 1 ? 'digest' : 'digests'} and ${imageCount}`
+      : images.length > 0 && `the ${images.length === 1 ? 'name' : 'names'} of ${imageCount}`
   const digests = catalog.digestCountOf(record.peerId)
   return {
     name: record.name,
@@ -59,8 +61,8 @@ export function drainView(
     imagesCount: images.length,
     images: images.slice(0, maxListed),
     copyAs: [...new Set(copyAs)].slice(0, maxListed),
-    code: onlyThereCount === 0 ? 'nothing-lost' : 'something-lost',
-    verdict: verdictOf(isReachable(state), digests, onlyThereCount === 0 ? undefined : lost),
+    code: lost ? 'something-lost' : 'nothing-lost',
+    verdict: verdictOf(isReachable(state), digests, lost || undefined),
   }
 }
 
@@ -87,12 +89,12 @@ function verdictOf(isLive: boolean, digests: number, lost: string | undefined): 
 /** Like `drainView`, but also finds the images of which other nodes hold only some parts. */
 export async function thoroughDrainView(
   node: string,
-  sources: (ViewSources & { readonly manifests: Pick<ManifestReader, 'read'> }) | undefined,
+  sources: (ViewSources & ServingNetwork) | undefined,
 ): Promise<DrainView> {
   const view = drainView(node, sources)
   if (sources === undefined || view.onlyThereCount === 0) return view
   const member = findMember(node, sources)
-  return drainView(node, sources, await partialLosses(member, sources.catalog, sources.manifests))
+  return drainView(node, sources, await partialLosses(member, sources))
 }
 
 function findMember(node: string, { membership }: ViewSources): Member {
@@ -114,26 +116,38 @@ function findMember(node: string, { membership }: ViewSources): Member {
 }
 
 /**
- * Lists the images whose only complete copy or only manifest is on this peer. An image may have no complete copy,
- * because containerd skips layers that it has already unpacked.
+ * Lists the images whose only manifest or only name is on this member. A node that has a build only by digest does not resolve its
+ * tag, and one that has it only in another repository may not serve it. A tag that other builds have too still resolves.
  */
-function imagesOnlyOn(peerId: PeerId, { catalog }: ViewSources): CatalogTag[] {
-  const isAlone = (peers: readonly string[] = []) => peers.length === 1 && peers[0] === peerId
-  return catalog
-    .allTags(peerId)
-    .filter(
-      ({ registry, digest, holders }) =>
-        holders.every((holder) => holder === peerId) || isAlone(catalog.completeHolders(registry, digest)),
-    )
+function imagesOnlyOn(
+  { record, state }: Member,
+  hasSoleDigests: boolean,
+  sources: ViewSources,
+): CatalogTag[] {
+  const { catalog } = sources
+  const isMember = (holder: PeerId) => holder === record.peerId
+  return catalog.allTags(record.peerId).filter((image) => {
+    const { registry, repository, tag, digest } = image
+    if (hasSoleDigests && image.holders.every(isMember)) return true
+    const named = catalog
+      .tagHolders(registry, repository, tag || reservedTags.digest)
+      .flatMap((side) => (side.digest === digest ? side.holders : []))
+    const isOnlyName = named.length === 0 ? !isReachable(state) : named.every(isMember)
+    return isOnlyName && (tag === '' || !isDisputed(image, sources))
+  })
 }
 
-/** A copy keeps its tag unless nodes disagree on it, because the copy would overwrite the tag on the target node. */
-function copyName(image: CatalogTag, { catalog, machineTags }: ViewSources): string {
-  const { registry, repository, tag, digest, listedOnly } = image
-  const byDigest = `${registry}/${repository}@${digest}`
-  if (tag === '') return byDigest
+function isDisputed(image: CatalogTag, { catalog, machineTags }: ViewSources): boolean {
+  const { registry, repository, tag, listedOnly } = image
   const { state } = listedOnly
     ? catalog.findLatest(registry, repository)
     : (machineTags?.known(image) ?? catalog.findTag(registry, repository, tag))
-  return state === 'disputed' ? byDigest : `${nameOfImage(image)}@${digest}`
+  return state === 'disputed'
+}
+
+/** A copy keeps its tag unless nodes disagree on it, because the copy would overwrite the tag on the target node. */
+function copyName(image: CatalogTag, sources: ViewSources): string {
+  const { registry, repository, tag, digest } = image
+  const name = tag === '' || isDisputed(image, sources) ? `${registry}/${repository}` : nameOfImage(image)
+  return `${name}@${digest}`
 }

@@ -6,6 +6,7 @@ import type { WhereView } from '../../base/core/ops-view.ts'
 import { describeLimit, limitFix, type RateLimit, stopsLookups } from '../../base/core/rate-limit.ts'
 import type { Reference } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
+import type { ServingObstacle } from '../../mirror/wiring/servable-build.ts'
 import type { Step } from './explain-step.ts'
 
 /** The facts about a pull that the mirror leaves to the registry, because the image counts as private. */
@@ -51,6 +52,7 @@ export interface PullFacts {
   readonly found: Pick<WhereView, 'code' | 'verdict'> & { readonly query?: string }
   readonly steps: readonly Step[]
   readonly content: ExplainView['content']
+  readonly obstacle?: ServingObstacle | undefined
   readonly asksMirror: boolean
   readonly authorization?: Authorization | undefined
   /** Set if the `fallback` step has found it. */
@@ -65,7 +67,7 @@ export interface Conclusion {
 }
 
 /** The predicted outcome if the registry is available. `needs` explains why the pull would fail without the registry. */
-interface PullPlan extends Conclusion {
+interface OutcomePlan extends Conclusion {
   readonly needs?: string
   /** How such a pull can succeed without the registry. */
   readonly alternative?: string
@@ -113,7 +115,7 @@ export function conclude(facts: PullFacts): Conclusion {
 
 /** A limit on downloads affects only the parts that no node holds. Starling knows it only for requests without credentials. */
 function underLimit(
-  { needs, alternative, ...conclusion }: PullPlan,
+  { needs, alternative, ...conclusion }: OutcomePlan,
   limit: RateLimit,
   facts: PullFacts,
 ): Conclusion {
@@ -128,7 +130,7 @@ function underLimit(
   }
 }
 
-function planOf(facts: PullFacts): PullPlan {
+function planOf(facts: PullFacts): OutcomePlan {
   const [rule, tag] = [stepOf(facts, 'rule'), stepOf(facts, 'tag')]
   const registry = facts.reference?.registry
   if (registry !== undefined && !isShareable(registry))
@@ -178,10 +180,10 @@ function planOf(facts: PullFacts): PullPlan {
 function authorizedPlan(
   { reference }: PullFacts,
   { response, isHeld, fix, mirror, wasPublic, isLimited }: Authorization,
-  plan: PullPlan,
-): PullPlan {
+  plan: OutcomePlan,
+): OutcomePlan {
   const registry = reference?.registry
-  const result = (outcome: ExplainOutcome, verdict: string): PullPlan => ({
+  const result = (outcome: ExplainOutcome, verdict: string): OutcomePlan => ({
     ...(isHeld ? { needs: 'the image counts as private' } : plan),
     outcome,
     verdict,
@@ -251,10 +253,10 @@ function authorizedPlan(
   }
 }
 
-function contentPlan(facts: PullFacts): PullPlan {
-  const { reference, found, content } = facts
+function contentPlan(facts: PullFacts): OutcomePlan {
+  const { reference, found, content, obstacle } = facts
   const alternative = 'import an archive of the image, which makes it public to every pod'
-  const fromRegistry = (needs: string): PullPlan => ({
+  const fromRegistry = (needs: string): OutcomePlan => ({
     outcome: 'registry',
     verdict: `a pull here comes from the registry, because ${needs}`,
     needs,
@@ -266,8 +268,7 @@ function contentPlan(facts: PullFacts): PullPlan {
     if (reference === undefined) return { outcome: 'cluster', verdict: found.verdict }
     return fromRegistry('no node serves the image under this name')
   }
-  // The parts of a pull end at an index that has no valid entry for this node.
-  if (content.at(-1)?.kind === 'index')
+  if (obstacle?.code === 'rejected' && content.length > 0)
     return {
       outcome: 'fails',
       verdict: "a pull of this build fails here, because its index has no image for this node's platform",
@@ -280,6 +281,9 @@ function contentPlan(facts: PullFacts): PullPlan {
     const verdict = `${lacking} of ${content.length} parts come from the registry, because no usable node holds them`
     return { outcome: 'partly-registry', verdict, needs: 'the cluster lacks parts of the image', alternative }
   }
+  // A bare digest has no repository under which a node could serve it.
+  const isRefused = obstacle?.code === 'needs-registry' ? remote.length > 0 : reference !== undefined
+  if (obstacle !== undefined && isRefused) return fromRegistry(obstacle.text)
   if (stepOf(facts, 'order')?.code === 'holders-avoided' && stepOf(facts, 'fallback')?.code === 'available')
     return fromRegistry('the nodes that have the image are slow or unresponsive')
   const names = [...new Set(remote.flatMap(({ holders }) => holders))]

@@ -1,4 +1,3 @@
-import { imageParts } from '../../base/archive/image-parts.ts'
 import type { ExplainView } from '../../base/core/activity-view.ts'
 import { advice } from '../../base/core/advice.ts'
 import { isMirrored } from '../../base/core/cluster.ts'
@@ -10,12 +9,11 @@ import { isReachable, type Member } from '../../base/core/peer.ts'
 import { formatReference, type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { SpreadsView } from '../../base/core/spread.ts'
-import { hostPlatform } from '../../base/system/host-platform.ts'
 import type { PullRecord, TrackedRequest } from '../../mirror/activity/pull-record.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import type { TagResolution } from '../../mirror/admission/tag-facts.ts'
-import { enforcesRules } from '../../mirror/routing/other-registries.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import { holdingRegistry, servableBuild } from '../../mirror/wiring/servable-build.ts'
 import { adjustForConfigPath } from './config-path.ts'
 import { withBasis } from './explain-basis.ts'
 import { fallbackStep, recheckOutage } from './explain-fallback.ts'
@@ -74,9 +72,10 @@ export async function explainView(query: string, sources: ExplainSources): Promi
   const limit = fallback?.code === 'rate-limited' ? sources.upstream.limitOf(registry ?? '') : undefined
   const hasFallback = fallback?.code === 'available' || limit?.isDownloadsOnly === true
   const isLocated = network !== undefined && registry !== undefined && digest !== null
-  const content = isLocated
-    ? await contentOf({ registry, repository: reference?.repository ?? 'unknown', digest }, network, sources)
-    : []
+  const isShared = isLocated && isMirrored(settings.mirrors, registry)
+  const { content = [], obstacle } = isLocated
+    ? await contentOf({ registry, repository: reference?.repository ?? 'unknown', digest }, network, isShared)
+    : {}
   const isComplete = content.every((part) => part.here || part.holdersCount > 0)
   const wanted = (content.find((part) => !part.here)?.digest ?? digest) as Digest
   const { rule: ruleWithBasis, ...basis } = await withBasis(rule, reference, digest, sources)
@@ -87,7 +86,9 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     isOpenTag ? (current?.step ?? explainTag(reference, found, sources, isComplete)) : undefined,
     content.length > 0 ? contentStep(content) : undefined,
     ...orderedSteps(reference, digest, sources.fetching()),
-    isLocated ? orderStep(holdingRegistry(registry, wanted, network, sources), wanted, network) : undefined,
+    isLocated
+      ? orderStep(isShared ? holdingRegistry(registry, wanted, network) : registry, wanted, network)
+      : undefined,
     leaderStep(network?.flights.views() ?? []),
     fallback,
   ].filter((step) => step !== undefined)
@@ -97,6 +98,7 @@ export async function explainView(query: string, sources: ExplainSources): Promi
     found,
     steps,
     content,
+    obstacle,
     asksMirror,
     authorization,
     limit,
@@ -180,45 +182,20 @@ async function ruleStep(
   }
 }
 
-/** The requested registry, or another one if the cluster holds the digest only there. */
-function holdingRegistry(
-  registry: string,
-  digest: Digest,
-  { catalog, membership, imageAccess }: PeerNetwork,
-  { settings }: ExplainSources,
-): string {
-  const { mirrors } = settings.current()
-  const holders = (name: string) => catalog.findHolders(name, digest, maxHolders).peers
-  if (!isMirrored(mirrors, registry) || catalog.hasLocal(registry, digest) || holders(registry).length > 0)
-    return registry
-  const isHeld = (name: string) =>
-    catalog.hasLocal(name, digest) || holders(name).some((peerId) => enforcesRules(peerId, false, membership))
-  // Only a holder knows whether it shares content of a registry that has private images.
-  return catalog.registries().find((name) => !imageAccess.requests.guards(name) && isHeld(name)) ?? registry
-}
-
 /** Lists the parts of an image with their holders, except those in quarantine. */
-async function contentOf(
-  image: BlobName,
-  network: PeerNetwork,
-  sources: ExplainSources,
-): Promise<ExplainView['content']> {
-  const { catalog, membership, manifests, quarantine } = network
-  const registryOf = (digest: Digest) => holdingRegistry(image.registry, digest, network, sources)
-  const parts = await imageParts(image.digest, hostPlatform(), (digest) =>
-    manifests.read({ ...image, registry: registryOf(digest), digest }),
-  )
-  return parts.map((part) => {
-    const registry = registryOf(part.digest)
+async function contentOf(image: BlobName, network: PeerNetwork, isMirrored: boolean) {
+  const { catalog, membership, quarantine } = network
+  const { parts, obstacle } = await servableBuild(image, network, { isMirrored })
+  const content: ExplainView['content'] = parts.flatMap(({ registry, isEmbedded, ...part }) => {
     const { peers, holders } = catalog.findHolders(registry, part.digest, maxHolders)
     const usable = peers.filter((peerId) => !quarantine.has(peerId))
-    return {
-      ...part,
-      here: catalog.hasLocal(registry, part.digest),
-      holders: usable.map((peerId) => membership.get(peerId)?.record.name ?? peerId).sort(),
-      holdersCount: holders - (peers.length - usable.length),
-    }
+    const here = catalog.hasLocal(registry, part.digest)
+    // An embedded part comes with its parent, so it needs no holder.
+    if (isEmbedded && !here && usable.length === 0) return []
+    const names = usable.map((peerId) => membership.get(peerId)?.record.name ?? peerId).sort()
+    return { ...part, here, holders: names, holdersCount: holders - (peers.length - usable.length) }
   })
+  return { content, obstacle }
 }
 
 function contentStep(content: ExplainView['content']): Step {

@@ -1,12 +1,10 @@
 import { LRUCache } from 'lru-cache'
-import { imageParts } from '../../base/archive/image-parts.ts'
 import { hasCompleteHolder } from '../../base/core/cluster.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
-import { hasExternalUrls } from '../../base/core/external-urls.ts'
 import type { Clock } from '../../base/core/ports.ts'
-import { hostPlatform } from '../../base/system/host-platform.ts'
 import { type HeldImage, keyOf } from '../../mirror/access/verdict.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import { servableBuild } from '../../mirror/wiring/servable-build.ts'
 
 const maxDigests = 65_536
 /** Manifests that no holder has served are requested again after this time. */
@@ -43,22 +41,18 @@ export class PullParts {
     this.#known.delete(nameOf(image))
   }
 
-  async read(image: HeldImage, { manifests, tags, imageAccess }: PeerNetwork): Promise<void> {
+  async read(image: HeldImage, network: PeerNetwork): Promise<void> {
     const { registry, repository, reference } = image
     const known = this.#known.get(nameOf(image))
     if (known !== undefined && (known.parts.length > 0 || this.#clock.monotonicMs() - known.atMs < retryMs))
       return
-    const found = await imageParts(image.digest, hostPlatform(), async (digest) => {
-      const manifest = { registry, repository, digest }
-      const bytes = await manifests.read({ isRemote: !imageAccess.requests.canServe(manifest), ...manifest })
-      return bytes && !hasExternalUrls(bytes) ? bytes : undefined
-    })
+    const { parts, obstacle } = await servableBuild(image, network)
     const isForeign = async () =>
       !isDigest(reference) &&
-      (await tags.builds.choose({ registry, repository, tag: reference })).found.state === 'foreign'
-    const isServed = found.some(({ kind }) => kind === 'config') && !(await isForeign())
+      (await network.tags.builds.choose({ registry, repository, tag: reference })).found.state === 'foreign'
+    const isServed = (obstacle === undefined || obstacle.code === 'incomplete') && !(await isForeign())
     this.#known.set(nameOf(image), {
-      parts: isServed ? found.map(({ digest }) => digest) : [],
+      parts: isServed ? parts.flatMap(({ digest, isEmbedded }) => (isEmbedded ? [] : digest)) : [],
       atMs: this.#clock.monotonicMs(),
     })
   }

@@ -87,8 +87,8 @@ function ownPod(): PodName {
   })
 }
 
-function imagesText(images: readonly ArchiveImage[], platform: Platform): string {
-  const rows = images.map(({ name, aliases = [], root, blobs }) => [
+function imagesText(images: readonly ArchiveImage[], wanted: Platform): string {
+  const rows = images.map(({ name, aliases = [], platform = wanted, root, blobs }) => [
     [name, ...aliases].filter((one) => !one.includes('@')).join(', ') ||
       name.replace(root.digest, shortDigest),
     shortDigest(root.digest),

@@ -4,7 +4,7 @@ import { it } from 'node:test'
 import { imageParts } from '../../../lib/base/archive/image-parts.ts'
 import type { Digest } from '../../../lib/base/core/digest.ts'
 
-it('lists the parts of an image, ignoring unsupported entries in its index', async () => {
+it('lists the parts of an image, ignoring the unsupported entries that containerd does not select', async () => {
   const blobs = new Map<string, Uint8Array>()
   const put = (document: object): { digest: Digest; size: number } => {
     const bytes = Buffer.from(JSON.stringify(document))
@@ -14,10 +14,10 @@ it('lists the parts of an image, ignoring unsupported entries in its index', asy
   }
   const config = put({ architecture: 'amd64' })
   const manifest = put({ schemaVersion: 2, config, layers: [] })
+  const platform = { os: 'linux', architecture: 'amd64', variant: undefined }
   const xml = { mediaType: 'application/xml', digest: `sha256:${'a'.repeat(64)}`, size: 1 }
   const other = { digest: `sha512:${'a'.repeat(128)}`, size: 1 }
-  const { digest } = put({ schemaVersion: 2, manifests: [xml, other, manifest] })
-  const platform = { os: 'linux', architecture: 'amd64', variant: undefined }
+  const { digest } = put({ schemaVersion: 2, manifests: [xml, other, { ...manifest, platform }] })
   const parts = await imageParts(digest, platform, async (part) => blobs.get(part))
   assert.deepEqual(
     parts.map((part) => part.digest),

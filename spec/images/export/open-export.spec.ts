@@ -57,6 +57,23 @@ for (const [title, served, expected] of [
     assert.equal(await exportFrom(await layoutConfig(t, [{ name, image: stored }])), expected.root.digest)
   })
 
+it('exports a foreign image only if the mirror resolves its tag for a pull', async (t) => {
+  const image = await buildImage({
+    seed: 'foreign',
+    layers: [],
+    platform: { os: 'linux', architecture: 's390x' },
+  })
+  const config = await layoutConfig(t, [{ name, image }])
+  fakeMirror(t, undefined)
+  await assert.rejects(exportFrom(config), { code: 'NOT_FOUND' })
+  fakeMirror(t, image)
+  assert.equal(await exportFrom(config), image.root.digest)
+  const platform = { os: 'linux', architecture: 'riscv64', variant: undefined }
+  await assert.rejects(openExport(config, { references: [parseReference(name)], pod: undefined, platform }), {
+    code: 'NOT_FOUND',
+  })
+})
+
 it('does not substitute another tag for one that is unknown', async (t) => {
   const config = await layoutConfig(t, [{ name: 'r.test/team/app:2', image: stored }])
   fakeMirror(t, undefined)

@@ -5,6 +5,7 @@ import { mediaTypes } from '../../../lib/base/core/media-types.ts'
 import type { PeerContent } from '../../../lib/images/copies/peer-content.ts'
 import { planImage } from '../../../lib/images/export/plan-image.ts'
 import { fc } from '../../support/fast-check.ts'
+import { embedded, indexOf } from '../../support/index-shapes.ts'
 import { buildImage, buildIndex, bytesBlob, type TestImage, without } from '../../support/oci-image.ts'
 
 const platform = { os: 'linux', architecture: 'arm64', variant: undefined }
@@ -33,6 +34,26 @@ it('takes any missing blob from the next source, and fails if there is none', as
 it('refuses an image that the platform cannot run, with or without an index', async () => {
   for (const one of [image, index])
     await assert.rejects(plan([one], { ...platform, architecture: 'amd64' }), { code: 'NOT_FOUND' })
+})
+
+it('exports WebAssembly on any platform, and a foreign image only if a pull would get it', async () => {
+  const wasm = await buildImage({ seed: 'w', platform: { os: 'wasip1', architecture: 'wasm' }, layers: [] })
+  assert.equal((await plan([wasm])).platform?.architecture, 'wasm')
+  const pulled = ({ root }: TestImage) =>
+    planImage(
+      { name: 'a.test/a:1', digest: root.digest, isPulled: true },
+      { ...platform, architecture: 'amd64' },
+      [sourceOf(index)],
+    )
+  assert.equal((await pulled(image)).platform?.architecture, 'arm64')
+  await assert.rejects(pulled(index), { code: 'NOT_FOUND' })
+})
+
+it('takes an embedded manifest from its index', async () => {
+  const embedding = await indexOf([image, { platform, ...(await embedded(image)) }])
+  const { blobs, read } = await plan([without(embedding, [image.root.digest])])
+  const manifest = blobs.find(({ digest }) => digest === image.root.digest) ?? assert.fail()
+  assert.equal(Buffer.concat(await Array.fromAsync(read(manifest))).length, image.root.size)
 })
 
 it('plans only available blobs for any document, or fails with a code', async () => {

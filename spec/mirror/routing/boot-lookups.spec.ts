@@ -18,7 +18,7 @@ import {
   recordingLog,
   recordingMetrics,
 } from '../../support/fake-cluster.ts'
-import { testControl } from '../../support/registry-control.ts'
+import { artifact, testControl } from '../../support/registry-control.ts'
 import { parsedReport } from '../../support/request-report.ts'
 import { testSelector } from '../../support/source-selector.ts'
 
@@ -38,7 +38,7 @@ function servingNode(
     holders: { [`${registry} ${digest}`]: [peer] },
     tags: { [`${registry}/${repository}:1`]: { state: 'agreed', digest, holders: 1 } },
   })
-  const read = async () => Buffer.from(JSON.stringify({ schemaVersion: 2, layers: [] }))
+  const read = async () => artifact
   const machineTags = new MachineTags({ catalog, membership, machine: hostPlatform(), read })
   const tagRules = () => ({ resolve, disputed: 'refuse' }) as const
   const parts = { catalog, membership, machineTags, tagRules }

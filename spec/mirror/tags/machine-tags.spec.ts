@@ -5,6 +5,7 @@ import type { Digest } from '../../../lib/base/core/digest.ts'
 import type { Platform } from '../../../lib/base/core/platform.ts'
 import { MachineTags } from '../../../lib/mirror/tags/machine-tags.ts'
 import { fakeCatalog, fakeMember, fakeMembership } from '../../support/fake-cluster.ts'
+import { indexOf } from '../../support/index-shapes.ts'
 import { buildArtifact, buildImage, buildIndex, type TestImage } from '../../support/oci-image.ts'
 
 const name = { registry: 'docker.io', repository: 'library/app', tag: '1' }
@@ -265,6 +266,15 @@ describe('tag resolution by platform', () => {
     const outer = await buildIndex([{ image: inner, platform: undefined as never }])
     const { tagsFor } = setUp([{ image: outer, nodes: ['a'] }])
     assert.equal((await tagsFor(arm64).find(name)).state, 'agreed')
+    assert.equal((await tagsFor(amd64).find(name)).state, 'foreign')
+  })
+
+  it('follows only the entry that containerd selects, down to its manifest', async () => {
+    const [mine, other] = [await imageFor(amd64), await imageFor(arm64)]
+    const nested = await indexOf([await indexOf([mine, { platform: amd64 }]), { platform: amd64 }])
+    const tags = setUp([{ image: nested, nodes: ['a'] }]).tagsFor(amd64)
+    assert.deepEqual(new Set(await tags.partsOf(name, nested.root.digest)), new Set(nested.blobs.keys()))
+    const { tagsFor } = setUp([{ image: await indexOf([other], [mine]), nodes: ['a'] }])
     assert.equal((await tagsFor(amd64).find(name)).state, 'foreign')
   })
 

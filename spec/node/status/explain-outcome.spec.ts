@@ -27,6 +27,7 @@ for (const response of [undefined, 'served', 'unknown'] as const)
       found: { code: 'here', verdict: '' },
       steps: [],
       content: [{ digest: '', kind: 'index', sizeBytes: 1, here: true, holders: [], holdersCount: 1 }],
+      obstacle: { code: 'rejected', text: '' },
       asksMirror: true,
       authorization: response && { response, isHeld: true },
     })

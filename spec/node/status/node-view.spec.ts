@@ -180,6 +180,26 @@ describe('the drain check', () => {
     assert.deepEqual(drainView('node-a', asked).images, ['docker.io/b:1'])
   })
 
+  for (const [title, tag, namedBy, state, isLost] of [
+    ['a tag whose build another node has only by digest', '1', [other], 'agreed', true],
+    ['no tag that another node has too', '1', [other, self], 'agreed', false],
+    ['no tag that other builds have too, if its build stays', '1', [other], 'disputed', false],
+    ['a digest that another node has only in another repository', '', [other], 'agreed', true],
+  ] as const)
+    it(`lists ${title}`, () => {
+      const holders = [other.record.peerId, self.record.peerId]
+      const named = {
+        ...catalog,
+        allTags: () => [{ registry: 'docker.io', repository: 'b', tag, digest: there, holders }],
+        tagHolders: () => [{ digest: there, holders: namedBy.map(({ record }) => record.peerId) }],
+        soleDigests: () => [],
+        findTag: () => ({ state, digest: there, holders: 1, sides: [] }),
+      }
+      const { code, copyAs } = drainView('node-a', { ...nodes, catalog: named })
+      const lost = ['something-lost', [`docker.io/b${tag && `:${tag}`}@${there}`]]
+      assert.deepEqual([code, copyAs], isLost ? lost : ['nothing-lost', []])
+    })
+
   it('rejects an unknown or ambiguous name, and fails if the node is not sharing', () => {
     assert.throws(() => drainView('nobody', nodes), { code: 'NOT_FOUND' })
     assert.throws(() => drainView('twin', nodes), { code: 'USAGE', message: /2 members/ })

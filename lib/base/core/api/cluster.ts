@@ -156,7 +156,7 @@ export const drain = object(
     /** The digests that no other live node holds. */
     onlyThereCount: number,
     onlyThere: list(object({ registry: text, digest: text })),
-    /** The images whose only complete copy or only manifest is on that node. */
+    /** The images that the cluster could not serve under their names without that node. */
     imagesCount: number,
     images: list(text),
     /** The references under which `images` are copied, each with its digest. */

@@ -1,6 +1,6 @@
 // To resolve a tag for its platform, a node reads the manifest and the configuration from a holder. Containerd requests them next.
 
-import { hasExternalUrls } from '../../../base/core/external-urls.ts'
+import { needsRegistry } from '../../../base/archive/embedded-data.ts'
 import type { Found } from '../../../base/core/lookup.ts'
 import { beginBody } from './blob-answer.ts'
 import type { Exchange } from './exchange.ts'
@@ -8,7 +8,7 @@ import type { BlobRequest } from './sources.ts'
 
 /** Returns the content that the lookup has brought, and reports its peer as the source. Content that a peer may not serve is skipped. */
 export function takeFetched(exchange: Exchange, { fetched, holders }: Found): Uint8Array | undefined {
-  if (fetched === undefined || hasExternalUrls(fetched.bytes)) return undefined
+  if (fetched === undefined || needsRegistry(fetched.bytes)) return undefined
   const { bytes, peer } = fetched
   exchange.source = 'peer'
   exchange.reason = {

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
+import { needsRegistry } from '../../../base/archive/embedded-data.ts'
 import { wholeBody } from '../../../base/core/byte-range.ts'
-import { hasExternalUrls } from '../../../base/core/external-urls.ts'
 import { type Found, foundIn, hasCandidates, type LookupTarget } from '../../../base/core/lookup.ts'
 import { parseManifest } from '../../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
@@ -161,12 +161,12 @@ async function readFromPeers(
     return undefined
   }
   const bytes = Buffer.concat(chunks)
-  if (hasExternalUrls(bytes)) {
+  if (needsRegistry(bytes)) {
     exchange.fail({
       status: 404,
       code: 'MANIFEST_UNKNOWN',
       reason: 'external-urls',
-      message: `${found.digest} lists external URLs or embeds manifests, so it must come from ${found.registry} instead of a peer`,
+      message: `${found.digest} lists external URLs or embeds corrupt data, so it must come from ${found.registry} instead of a peer`,
       detail: { reason: 'external-urls', registry: found.registry },
     })
     return undefined

@@ -59,7 +59,10 @@ export function addDrainCheckCommand(program: Command, context: CliContext): voi
       }
       print(context, options.output, view, drainText)
       // After --copy, the cluster pins the new copy of an import once the node is gone.
-      if (view.onlyThereCount > 0 || (view.code === 'something-lost' && options.copy !== true))
+      if (
+        view.onlyThereCount + view.imagesCount > 0 ||
+        (view.code === 'something-lost' && options.copy !== true)
+      )
         context.setExitCode(exitCodes.failed)
     })
 }
