@@ -58,6 +58,11 @@ const cases: readonly [string, TestImage, string | undefined, Digest[]?][] = [
     await indexOf([image, { mediaType: 'text/xml' }], [image]),
     'rejected',
   ],
+  [
+    'embedded data of another size, which containerd ignores',
+    await indexOf([image, { platform, data: 'e30=' }]),
+    undefined,
+  ],
   ['corrupt embedded data', corrupt, 'rejected'],
   ['an external URL', linking, 'needs-registry'],
   ['an external URL in an embedded manifest', await embedding(linking), 'needs-registry'],
