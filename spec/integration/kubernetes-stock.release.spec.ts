@@ -126,11 +126,19 @@ describe('nodes with the containerd settings of a platform', {
     test.diagnostic(await shell('kubectl starling repair --yes'))
 
     const chart = 'deploy/helm/starling'
-    const withWrongPreset = await shell(
-      `helm upgrade starling ${chart} -n starling --reuse-values --values ${chart}/presets/talos.yaml
-      kubectl starling status --wait 10m`,
+    // With the wrong preset, the pods see none of containerd's settings, and write to a directory that it does not read.
+    await shell(
+      `helm upgrade starling ${chart} -n starling --reuse-values --values ${chart}/presets/talos.yaml`,
     )
-    assert.match(withWrongPreset, /CONFIG_PATH_UNCERTAIN/)
+    const isReported = async () => {
+      const output = await failingOutput(shell, 'kubectl starling status')
+      return assert.match(output, /CONFIG_PATH_WRONG.*a test pull ignored/s) ?? true
+    }
+    await eventually(isReported, { timeoutMs: 600_000, intervalMs: 5000 })
+    for (const { address } of cluster.machines) {
+      const readiness = async () => (await fetch(`http://${address}:5003/readyz`)).text()
+      await eventually(async () => /a test pull ignored/.test(await readiness()), { timeoutMs: 120_000 })
+    }
   })
 
   it('need only config_path on kind before containerd 2.2', { skip: hasDefaultPath }, async () => {

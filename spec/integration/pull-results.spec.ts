@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { readFile, writeFile } from 'node:fs/promises'
+import { readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import type { CheckLine } from '../../lib/base/core/check-line.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
@@ -88,7 +89,12 @@ describe("a node that cannot read containerd's configuration", { skip: skipLab }
     assert.equal(await digestOnDisk(containerd, base.layers[0]!.digest), undefined)
     assert.deepEqual(await inferred(), [])
 
-    await restartWith(original.replace(/(?<=config_path = ["'])[^"']*/g, '$&-elsewhere'))
+    // The bypass begins only after the node's own test has succeeded.
+    const link = join(starling.dir, 'certs.d-link')
+    await symlink('certs.d', link)
+    await restartWith(original.replace(/(?<=config_path = ["'])[^"']*/g, '$&-link'))
+    await eventually(async () => (await status()).containerd?.some(({ detail }) => /reaches/.test(detail)))
+    await rm(link)
     await pull('bypass-1')
     await pull('bypass-2')
     await eventually(async () => hasProblem(await status(), 'MIRROR_BYPASSED', 'bypass-1', 'bypass-2'))

@@ -6,6 +6,7 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import type { HistoryView } from '../../lib/base/core/activity-view.ts'
 import { OwnRecord } from '../../lib/cluster/membership/own-record.ts'
+import { clusterText } from '../../lib/tools/cli/cluster-status.ts'
 import { opsJson } from '../support/cluster/ops-client.ts'
 import { eventually } from '../support/eventually.ts'
 import { unpackBundle } from '../tools/cli/unpack-bundle.ts'
@@ -144,6 +145,21 @@ it('a node sees failing pulls only with the second entry, and its peers know tha
   const seeing = async () =>
     (await b.view.cluster()).nodes.flatMap(({ name, seesFailures }) => (seesFailures ? name : []))
   await becomes(seeing, ['a'])
+})
+
+it('a node whose containerd ignores its hosts.toml files promises nothing until they are used', async () => {
+  const outlook = async () => (await b.view.listImages({ search: image.name })).items[0]?.withoutRegistry
+  await b.restart({ ...peersResolve, certsDir: '$DIR/other.d' })
+  await eventually(() => b.view.ready().passedBy, waits)
+  await becomes(async () => (await outlook())?.reason, 'bypassed')
+  assert.equal((await b.view.explain(image.name)).outcome, 'bypassed')
+  assert.match((await b.cli('check')).output, /^test pull +wrong /m)
+  const outage = { inUse: 1, ready: 1, unknown: 0, neededAtStartup: 0, notReady: [] }
+  const seenByPeer = async () => clusterText({ ...(await a.view.cluster()), outage })
+  await eventually(async () => /no image can be pulled on b,/.test(await seenByPeer()), waits)
+  await b.reload(peersResolve)
+  await eventually(() => b.view.status().containerd?.some(({ detail }) => /reaches/.test(detail)), waits)
+  await becomes(async () => (await outlook())?.pullable, true)
 })
 
 it('an image stays listed while its only holder is absent', async () => {

@@ -13,10 +13,11 @@ import {
   k0sFile,
   readTemplates,
 } from './containerd-files.ts'
-import { type ContainerdFacts, containerdLines, invisibleConfigPath } from './containerd-results.ts'
+import { type ContainerdFacts, containerdLines } from './containerd-results.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { askCriSettings } from './cri-status.ts'
 import { findIgzip } from './decoder-advice.ts'
+import { isInSnapRevision, snapRevisionAdvice } from './microk8s.ts'
 import { askContainerd, type RunningContainerd } from './running-containerd.ts'
 
 export interface ContainerdPlace {
@@ -104,7 +105,15 @@ async function linesWithoutFile(
   if (facts.certsDir === undefined) return []
   const dropIns = await readK0sDropIns(socket)
   if (!criSettings(dropIns, version).isDefault) return containerdLines({ ...known, files: dropIns })
-  return [{ what: 'config_path of CRI', ...invisibleConfigPath(facts.certsDir, version) }]
+  // The node's own test shows whether containerd reads the directory, but not that MicroK8s will move it.
+  return isInSnapRevision(facts.certsDir)
+    ? [
+        {
+          what: 'config_path of CRI',
+          ...warning('CONFIG_PATH_UNCERTAIN', snapRevisionAdvice(facts.certsDir)),
+        },
+      ]
+    : []
 }
 
 /** Whether the running containerd is known to keep layers after unpacking. Files count only if it has loaded them. Never rejects. */

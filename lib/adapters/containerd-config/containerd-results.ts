@@ -1,4 +1,3 @@
-import { dirname } from 'node:path'
 import { advice } from '../../base/core/advice.ts'
 import {
   type CheckLine,
@@ -10,10 +9,9 @@ import {
 } from '../../base/core/check-line.ts'
 import type { Place } from '../../base/system/deployment-kind.ts'
 import { discardedIn, transferConfigPath } from './containerd-config.ts'
-import { type TemplateFacts, talosFile } from './containerd-files.ts'
+import type { TemplateFacts } from './containerd-files.ts'
 import { type ConfigFile, type ContainerdVersion, criSettings } from './cri-settings.ts'
 import { decoderLines, type IgzipState } from './decoder-advice.ts'
-import { isInSnapRevision, snapRevisionAdvice } from './microk8s.ts'
 import { mismatchRemedy, readsFolder, registryResult, remedyOf } from './registry-advice.ts'
 import { unpackLines } from './unpack-advice.ts'
 
@@ -81,22 +79,6 @@ export function containerdLines({
     // A platform that configures the mirror itself, such as GKE, allows no packages either.
     ...(certsDir === undefined ? [] : decoderLines(igzip, version, files[0]?.path)),
   ]
-}
-
-/** The result for a pod that sees no config.toml, and whose containerd does not report `config_path`. */
-export function invisibleConfigPath(certsDir: string, version: ContainerdVersion): CheckResult {
-  if (isInSnapRevision(certsDir)) return warning('CONFIG_PATH_UNCERTAIN', snapRevisionAdvice(certsDir))
-  // Only this preset's pods also start on other platforms, because it has the default socket.
-  if (dirname(certsDir) === dirname(talosFile))
-    return warning(
-      'CONFIG_PATH_UNCERTAIN',
-      `Starling writes to ${certsDir} as on Talos, but this node has no ${talosFile}; use the preset of its platform, or set containerd.certsDir to its config_path`,
-      mirrorBypassed,
-    )
-  return warning(
-    'CONFIG_PATH_UNCERTAIN',
-    `containerd ${version.join('.')} does not report config_path, and its config.toml is not visible in this pod; check on the host that it is ${certsDir}`,
-  )
 }
 
 function criIsOff(files: readonly ConfigFile[], place: Place): CheckResult {

@@ -11,6 +11,9 @@ import { renderHostsToml } from './hosts-toml.ts'
 
 const remove = (path: string) => rm(path, { recursive: true, force: true }).catch(() => {})
 
+/** If containerd ignores the hosts.toml of this name, its request fails immediately, and involves neither DNS nor a proxy. */
+export const loopbackProbeName = () => `127.${randomBytes(3).join('.')}:0`
+
 /**
  * Calls `use` with a registry name that leads only to the endpoint at `url`, with its TLS settings and headers.
  * @param settings replace those of the endpoint
@@ -24,8 +27,12 @@ export async function withProbeName<T>(
   use: (name: string) => Promise<T>,
   {
     signal,
+    name: folder = `starling-probe-${randomBytes(6).toString('hex')}.invalid`,
     ...settings
-  }: Pick<HostEntry, 'headers' | 'dialTimeout'> & { readonly signal?: AbortSignal } = {},
+  }: Pick<HostEntry, 'headers' | 'dialTimeout'> & {
+    readonly signal?: AbortSignal
+    readonly name?: string
+  } = {},
 ): Promise<T | undefined> {
   const found = await findHostsToml(certsDir, registry)
   const file = found && rebasePaths(`../${basename(found.dir)}`, found)
@@ -40,7 +47,6 @@ export async function withProbeName<T>(
     .find((host) => addressOf(host) === url)
   // A stopping node has already removed its directories, and may exit before it would remove this one.
   if (server === undefined || signal?.aborted) return undefined
-  const folder = `starling-probe-${randomBytes(6).toString('hex')}.invalid`
   const text = renderHostsToml({ registry: folder, folder, hosts: [], server, secret: true }, 'nothing')
   try {
     await mkdir(join(certsDir, folder), { mode: 0o700 })

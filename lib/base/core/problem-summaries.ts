@@ -34,6 +34,7 @@ export const problemSummaries = {
   HOSTS_INCOMPLETE: 'some mirrored registries bypass the mirror',
   HOSTS_EDIT_DISCARDED: 'an edit of a hosts.toml was discarded',
   HOSTS_REPLACED: 'another program keeps replacing a hosts.toml',
+  MIRROR_UNREACHABLE: 'containerd cannot connect to the mirror',
   MIRROR_BYPASSED: 'containerd bypasses the mirror',
   LAYERS_DISCARDED: 'containerd deletes layers after unpacking',
   LAYERS_MISSING: 'layers were deleted after their pull',

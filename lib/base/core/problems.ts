@@ -113,6 +113,9 @@ export const problemCatalog = {
     () =>
       `Let that program copy the file only when its source changes, or move its settings to ${key('mirrors')}`,
   ),
+  MIRROR_UNREACHABLE: error(
+    "Add the mirror's address to containerd's NO_PROXY, and check the certificates and the firewall",
+  ),
   MIRROR_BYPASSED: warning("Add the mirror to containerd's registry configuration, and restart containerd"),
   LAYERS_DISCARDED: error(discardFix),
   LAYERS_MISSING: warning(discardFix),

@@ -7,6 +7,7 @@ import { createActivity } from '../activity.ts'
 import { createCpuWatch } from '../cpu-watch.ts'
 import { createDiskMonitor } from '../disk-monitor.ts'
 import { createPodWatch } from '../pod-watch.ts'
+import { attemptReach, withReachTest } from '../reach-watch.ts'
 import { PullDiagnostics } from '../status/pull-diagnostics.ts'
 import { unlistedImages } from '../status/unlisted-images.ts'
 import type { NodeContext } from './context.ts'
@@ -41,7 +42,18 @@ export function createMonitors(
   return {
     requests: new RecentRequests(),
     activity,
-    containerd: createContainerdWatch(currentConfig),
+    containerd: withReachTest(
+      createContainerdWatch(currentConfig),
+      complete({
+        config: currentConfig,
+        connectedMs() {
+          const store = network()?.store.status()
+          return store?.state === 'connected' ? store.sinceMs : undefined
+        },
+        attempt: (signal: AbortSignal) => attemptReach(settings.current(), signal),
+        log,
+      }),
+    ),
     pod: createPodWatch({ store: config.store, env: process.env, log }),
     pulls: new PullDiagnostics(
       complete({

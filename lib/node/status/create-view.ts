@@ -7,6 +7,7 @@ import type { BuildState } from '../../images/import/desired/reconcile.ts'
 import type { SpreadService } from '../../images/spread/service.ts'
 import type { RecentRequests } from '../../mirror/routing/recent-requests.ts'
 import { activityViews } from './activity-views.ts'
+import { withBypassOutlook } from './bypass-outlook.ts'
 import { drainView, thoroughDrainView, withImports } from './drain-view.ts'
 import { withAuthorization } from './explain-private.ts'
 import { listViews } from './list-views.ts'
@@ -49,11 +50,12 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     return from === undefined ? [] : imageViews(from)
   }
   const bootSettings = () => ({ ...settings.current().config, obstacle: sources.activity.boot?.obstacle() })
-  const outlook = withStartupImages(
+  const startup = withStartupImages(
     withOutageOutlook({ images, listImages: lists.listImages }, sources),
     sources.startupImages,
     bootSettings,
   )
+  const outlook = withBypassOutlook(startup, sources)
   const outage = outageCounter({
     listImages: outlook.listImages,
     unlisted: () => sources.activity.cluster.unlisted(),

@@ -57,6 +57,7 @@ export const outlookDetails: Readonly<Record<Outlook['reason'], string>> = {
   'older-build': 'a pod has run a newer build of the tag, which this node has',
   'manifest-unserved':
     'its pull fails here, because its registry resolves the name but does not serve the manifest, which counts as no outage',
+  bypassed: 'containerd on this node does not use the mirror',
   'no-holder': 'no live node holds it',
   incomplete: "no node serves all of its layers for this node's platform",
 }

@@ -7,12 +7,8 @@ import {
   readTemplates,
   templateFacts,
 } from '../../../lib/adapters/containerd-config/containerd-files.ts'
-import {
-  containerdLines,
-  invisibleConfigPath,
-} from '../../../lib/adapters/containerd-config/containerd-results.ts'
+import { containerdLines } from '../../../lib/adapters/containerd-config/containerd-results.ts'
 import { tomlTable } from '../../../lib/adapters/containerd-config/toml-edit.ts'
-import { costProblems } from '../../../lib/node/status/containerd-view.ts'
 import { codedLine } from '../../support/problems.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 
@@ -96,13 +92,4 @@ describe("checks of containerd's configuration", () => {
       )
     }
   })
-})
-
-it("an invisible config.toml is a problem in status only with another platform's preset", () => {
-  const codesWith = (certsDir: string) =>
-    costProblems([{ what: 'config_path of CRI', ...invisibleConfigPath(certsDir, [2, 3]) }]).map(
-      ({ code }) => code,
-    )
-  assert.deepEqual(codesWith('/etc/cri/conf.d/hosts'), ['CONFIG_PATH_UNCERTAIN'])
-  assert.deepEqual(codesWith('/etc/containerd/certs.d'), [])
 })

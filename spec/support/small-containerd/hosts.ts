@@ -55,7 +55,11 @@ function hostAt(url: string, { credentials, ...options }: HostOptions): Registry
       const status = body.statusCode ?? 0
       if (status === (fromByte === 0 ? 200 : 206)) return { ok: true, headers: body.headers, body }
       body.resume()
-      return { ok: false, status, reason: `unexpected status from ${method} request to ${target}: ${status}` }
+      return {
+        ok: false,
+        status,
+        reason: `unexpected status from ${method} request to ${target}: ${status} ${body.statusMessage}`,
+      }
     },
   }
 }

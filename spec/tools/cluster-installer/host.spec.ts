@@ -11,8 +11,9 @@ import { main } from '../../../lib/tools/cli/node-main.ts'
 import { copyHostCas } from '../../../lib/tools/cluster-installer/pod/host-cas.ts'
 import { onHost } from '../../../lib/tools/cluster-installer/pod/host-files.ts'
 import { readHostProxy } from '../../../lib/tools/cluster-installer/pod/host-proxy.ts'
-import { isSharedMount, noContainerd } from '../../../lib/tools/cluster-installer/pod/inspect.ts'
+import { inspectNode, isSharedMount, noContainerd } from '../../../lib/tools/cluster-installer/pod/inspect.ts'
 import { embeddedTable } from '../../adapters/hosts-toml/k3s-model.ts'
+import { startSmallContainerd } from '../../support/small-containerd.ts'
 import { tempFolder } from '../../support/temp-folder.ts'
 import { runInProcess } from '../guards/scene.ts'
 import { environmentFile, proxyUnits, unitText } from './proxy-units.ts'
@@ -182,3 +183,18 @@ it("a command in a pod uses containerd's proxy, unless the operator has set a va
     assert.equal(env.HTTPS_PROXY, expected)
   }
 })
+
+for (const [title, config, certsDir] of [
+  ['a default that containerd does not read', '', '/etc/k0s/containerd.d/certs.d'],
+  ['a default that containerd reads', 'use_local_image_pull = true', '/etc/containerd/certs.d'],
+  ['its own config_path', 'registry.config_path = "/srv/hosts"', '/srv/hosts'],
+] as const)
+  it(`a k0s node with ${title} gets the directory ${certsDir}`, async () => {
+    await using host = await hostWith({
+      'etc/k0s/containerd.toml': `version = 3\n[plugins."io.containerd.cri.v1.images"]\n${config}\n`,
+    })
+    using running = new DisposableStack()
+    running.defer((await startSmallContainerd(join(host.path, 'run/k0s'))).stop)
+    const request = { paths: {}, ports: [], managesHosts: true, retainLayers: false }
+    assert.equal((await inspectNode(host.path, request)).paths.certsDir, certsDir)
+  })

@@ -18,13 +18,19 @@ export async function probePull(
   if (signal.aborted) return 'unknown'
   const client = new ContainerdClient(socket)
   const [timeout, startedMs] = [AbortSignal.timeout(timeoutMs), performance.now()]
-  const error = await client
-    .criPull(`${registry}/${repository}@${impossibleDigest}`, undefined, AbortSignal.any([signal, timeout]))
-    .catch(({ cause }: Error) => cause as Partial<ServiceError> | undefined)
+  const error = await impossiblePull(client, `${registry}/${repository}`, AbortSignal.any([signal, timeout]))
   client.close()
   if (timeout.aborted) return 'timeout'
   const outcome = outcomeOfError(error?.details ?? '', registry, performance.now() - startedMs)
   return outcome === 'timeout' && isConnectTimeout(error?.details ?? '') ? 'unconnected' : outcome
+}
+
+/** Pulls a digest that cannot exist through CRI, and returns containerd's error. */
+export function impossiblePull(client: ContainerdClient, name: string, signal: AbortSignal) {
+  return client.criPull(`${name}@${impossibleDigest}`, undefined, signal).then(
+    () => undefined,
+    ({ cause }: Error) => cause as Partial<ServiceError> | undefined,
+  )
 }
 
 /** Whether containerd could not connect to the host itself, or to its proxy. A token service gets another method. */

@@ -103,6 +103,7 @@ export const image = object(
           'no-holder',
           'manifest-unserved',
           'older-build',
+          'bypassed',
         ),
         /** The reason, and any setting that changes it, in one line. */
         detail: text,

@@ -6,6 +6,7 @@ import { describeError } from '../../../base/core/errors.ts'
 import type { ContentRequest, RequestReport } from '../../../base/core/lookup.ts'
 import { mirrorOnlyHeader } from '../../../base/core/mirror-header.ts'
 import type { Logger } from '../../../base/core/ports.ts'
+import { isReachTest, reachTestResponse } from '../../../base/core/reach-test.ts'
 import type { ClientAuthentication } from '../../../cluster/trust/client-check.ts'
 import { forNewNode } from '../http/boot-failure.ts'
 import { bootHeaders, parseBootRequest } from '../http/boot-request.ts'
@@ -91,6 +92,8 @@ export class RegistryHandler {
       return void response
         .setHeader('content-type', 'application/json')
         .end(JSON.stringify({ token, access_token: token }))
+    if (client.ok && !client.boot && isReachTest(url))
+      return void response.writeHead(reachTestResponse.status, reachTestResponse.phrase).end()
     const startedMs = this.#services.now()
     const out = new ClientResponse(response, this.#services.limits.clientTimeoutMs, (event) =>
       this.#services.metrics.count('starling_parked_slots_total', { direction: 'upload', event }),

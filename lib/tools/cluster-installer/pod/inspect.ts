@@ -76,7 +76,9 @@ async function inspectContainerd(
   const settings = criSettings(files, running.version)
   const [configPath] = settings.configPath?.split(':') ?? []
   const usualDir = join(isK0s(socket) ? k0sDropInDir : dirname(file), 'certs.d')
-  const certsDir = given.certsDir ?? resolve(configPath || usualDir)
+  // A default that containerd does not read must be replaced anyway. Only in the usual directory does a pod see its platform's settings.
+  const isChosen = configPath && (!settings.isDefault || readsFolder(settings, configPath))
+  const certsDir = given.certsDir ?? resolve(isChosen ? configPath : usualDir)
   const changed = await changedSince(
     files.map(({ path }) => ({ path: locate(path) })),
     locate(socket),
