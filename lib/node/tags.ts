@@ -222,7 +222,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     settings: rules,
     isMirrored: parts.isMirrored,
     diagnose: (known, secrets) =>
-      diagnose({ step: 'name', check: checkInOutage, ...known }, 'down', {
+      diagnose(merge(known, { step: 'name', check: checkInOutage } as const), 'down', {
         puller: { secrets, response: undefined },
       }),
     isHeld,
