@@ -10,8 +10,8 @@ import type { KubePrograms } from '../support/kube/programs.ts'
 import { openWorkstation } from '../support/kube/workstation.ts'
 import { type RepositoryRules, secrets, startLoginRegistry } from './login-registry.ts'
 
-const port = 5446
-const host = `${registryName}:${port}`
+export const port = 5446
+export const host = `${registryName}:${port}`
 const waiting = { timeoutMs: 180_000, intervalMs: 100 }
 
 export type Limit = Pick<RepositoryRules, 'limits' | 'limitsTokens' | 'failsAt'>
@@ -21,14 +21,21 @@ export interface LabPod {
   /** The last one is that of the container, and the others are those of init containers. */
   readonly repositories: readonly string[]
   readonly namespace?: string
-  readonly pullSecrets?: readonly (keyof typeof secrets)[]
+  readonly pullSecrets?: readonly string[]
+  /** Further fields of the container, or another pull policy than `Always`. */
+  readonly container?: object
   /** The init containers never end. */
   readonly isStuck?: boolean
   /** Its liveness probe fails after this time. */
   readonly livesForS?: number
 }
 
-export async function openRateLimitLab(programs: KubePrograms, binDir: string | undefined) {
+/** @param values the installer's arguments, in place of those for the boot entry */
+export async function openRateLimitLab(
+  programs: KubePrograms,
+  binDir: string | undefined,
+  values = '--set bootEntry=true',
+) {
   await using undo = new AsyncDisposableStack()
   const cluster = undo.use(await startKubernetes(programs, 2, { ...standardLayout, binDir }))
   const { control } = cluster
@@ -37,8 +44,11 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
   const registry = undo.use(await startLoginRegistry(await cluster.issueCertificate('login'), address, port))
   /** The default tag is `1`. */
   const imageOf = (name: string) => `${host}/${name.includes(':') ? name : `${name}:1`}`
-  const apply = (kind: string, metadata: object, rest: object = {}) =>
-    control.apply(JSON.stringify({ apiVersion: 'v1', kind, metadata, ...rest }))
+  const apply = (...objects: readonly object[]) =>
+    control.apply(
+      objects.map((object) => JSON.stringify({ apiVersion: 'v1', ...object })).join('\n'),
+      '--server-side',
+    )
   const trustRegistry = (node: KubeMachine) =>
     node.type('sh', '-c', 'cat "$SSL_CERT_FILE" >>/etc/ssl/certs/ca-certificates.crt')
   let podCount = 0
@@ -63,6 +73,7 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
     repositories,
     namespace = 'default',
     pullSecrets = [],
+    container: fields,
     isStuck,
     livesForS,
   }: LabPod) {
@@ -87,14 +98,20 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
       initContainers: containers
         .slice(0, -1)
         .map((one) => ({ ...one, command: ['/sleep', isStuck ? '3600' : '0'] })),
-      containers: containers.slice(-1).map((one) => ({ ...one, livenessProbe })),
+      containers: containers.slice(-1).map((one) => ({ ...one, livenessProbe, ...fields })),
     }
-    await apply('Pod', { name, namespace }, { spec })
+    await apply({ kind: 'Pod', metadata: { name, namespace }, spec })
     const startedMs = performance.now()
     const path = `namespaces/${namespace}`
     async function container() {
       const { status } = await control.get<{
-        status: { containerStatuses?: { imageID: string; restartCount: number }[] }
+        status: {
+          containerStatuses?: {
+            imageID: string
+            restartCount: number
+            state: { waiting?: { reason: string } }
+          }[]
+        }
       }>(`${path}/pods/${name}`)
       return status.containerStatuses?.[0]
     }
@@ -102,6 +119,9 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
       elapsedS: () => (performance.now() - startedMs) / 1000,
       async build(): Promise<string | undefined> {
         return (await container())?.imageID.replace(/.*@/, '') || undefined
+      },
+      async waitingReason(): Promise<string | undefined> {
+        return (await container())?.state.waiting?.reason
       },
       async restarts(): Promise<number> {
         return (await container())?.restartCount ?? 0
@@ -119,7 +139,7 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
 
   for (const node of cluster.machines) await trustRegistry(node)
   await push('node')
-  await shell(`kubectl starling install --yes --set bootEntry=true --node-image ${imageOf('node')}`)
+  await shell(`kubectl starling install --yes ${values} --node-image ${imageOf('node')}`)
   const owned = undo.move()
 
   return {
@@ -136,12 +156,16 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
     },
     /** Creates a namespace with each secret, or replaces the login in one of them. */
     async provide(namespace: string, logins: Record<string, object> = secrets): Promise<void> {
-      await apply('Namespace', { name: namespace })
-      await apply('ServiceAccount', { name: 'default', namespace })
-      for (const [name, login] of Object.entries(logins)) {
-        const stringData = { '.dockerconfigjson': JSON.stringify({ auths: { [host]: login } }) }
-        await apply('Secret', { name, namespace }, { type: 'kubernetes.io/dockerconfigjson', stringData })
-      }
+      await apply(
+        { kind: 'Namespace', metadata: { name: namespace } },
+        { kind: 'ServiceAccount', metadata: { name: 'default', namespace } },
+        ...Object.entries(logins).map(([name, login]) => ({
+          kind: 'Secret',
+          metadata: { name, namespace },
+          type: 'kubernetes.io/dockerconfigjson',
+          stringData: { '.dockerconfigjson': JSON.stringify({ auths: { [host]: login } }) },
+        })),
+      )
     },
     /** Resolves to the build that a new pod runs, the number of its failed pulls, and the time until its start. */
     async run(options: LabPod) {
@@ -168,8 +192,8 @@ export async function openRateLimitLab(programs: KubePrograms, binDir: string | 
       )
     },
     /** Adds a node that has neither Starling nor its image, but this output of `boot-config`. */
-    async addNode(bootConfig: string): Promise<KubeMachine> {
-      const node = await cluster.addMachine({ zone: 'a' })
+    async addNode(bootConfig: string, zone = 'a'): Promise<KubeMachine> {
+      const node = await cluster.addMachine({ zone })
       await trustRegistry(node)
       const { code, stderr } = await node.run('sh', [], bootConfig)
       if (code !== 0) throw new Error(stderr)
