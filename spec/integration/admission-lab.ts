@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import type { ContainerdRelease } from '../support/containerd-release.ts'
 import { elapse } from '../support/elapse.ts'
 import { buildImage } from '../support/oci-image.ts'
 import type { ClockShift } from '../support/shift-clock.ts'
@@ -21,7 +22,7 @@ export const buildOf = (seed: string) =>
   buildImage({ seed, layers: [{ sizeBytes: 1000 }], entrypoint: ['/none'] })
 export const backOff = () => elapse(10_000, "the kubelet's back-off")
 
-export async function startAdmissionLab(undo: AsyncDisposableStack) {
+export async function startAdmissionLab(undo: AsyncDisposableStack, release?: ContainerdRelease) {
   const shiftFile = join(undo.use(await tempFolder('clock')).path, 'shift')
   let passedMs = 0
   /** Lets time pass on every node in one jump, after which their wall clocks are wrong by `aheadMs`. */
@@ -32,8 +33,11 @@ export async function startAdmissionLab(undo: AsyncDisposableStack) {
   }
   await jump(0)
   const world = await startGuardsLab(undo, {
-    NODE_OPTIONS: `--import=${import.meta.resolve('../support/shift-clock.ts')}`,
-    CLOCK_SHIFT: shiftFile,
+    release,
+    env: {
+      NODE_OPTIONS: `--import=${import.meta.resolve('../support/shift-clock.ts')}`,
+      CLOCK_SHIFT: shiftFile,
+    },
   })
   const { lab, upstream, first, second, host, control } = world
   const nodes = [first, second, host]

@@ -18,8 +18,11 @@ import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
 import { runToEnd, startOwned } from '../support/processes.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
+import { guest, startAdmissionLab } from './admission-lab.ts'
 import { bootPort, startBootLab, waiting } from './boot-lab.ts'
 import { besideKubelet, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
+import { secrets } from './login-registry.ts'
+import { skipPrefetch } from './prefetch-lab.ts'
 import { startTokenRegistry } from './private-lab.ts'
 import { imageOf, outlook } from './private-nodes.ts'
 
@@ -153,6 +156,28 @@ describe("a registry that leads to the node's loopback", { skip: skipLab }, () =
   }, async () => {
     assert.ok(namesCause(await pull(lab.node(1).containerd, `${registry}/realm/app:1`)))
   })
+})
+
+it('a public image needs credentials once its repository is private, although its token service has moved to loopback', {
+  skip: skipPrefetch,
+}, async () => {
+  await using cleanup = new AsyncDisposableStack()
+  const world = await startAdmissionLab(cleanup, releases[0])
+  const { first, second, host, control, upstream } = world
+  const { name, config, root, repository, set } = await world.holdPublic('diverted/app')
+  const realmHost = upstream.host
+  set({ realmHost })
+  for (const node of [first, control]) assert.equal(await world.pullOn(node, name), config.digest)
+  set({ realmHost, admits: 'valid' })
+  for (const reference of [name, `${registry}/${repository}@${root.digest}`]) {
+    const outcomes = await Promise.all([
+      ...[first, second].map((node) => world.withRetry(node, reference, guest)),
+      ...[host, control].map((node) => world.pullOn(node, reference)),
+    ])
+    assert.deepEqual(outcomes, Array(4).fill('failed'), reference)
+  }
+  for (const node of [second, host, control])
+    assert.equal(await world.pullOn(node, name, secrets.valid), config.digest)
 })
 
 it('a boot entry on loopback leaves a registry in a private network to its own address class', {

@@ -28,6 +28,8 @@ export interface RepositoryRules {
   /** Replaces the response to an admitted client's GET of a manifest, unless it has the valid secret. */
   readonly quota?: number
   readonly hasQuotaForAll?: boolean
+  /** A gateway responds with this status to every GET of a manifest, before the login. */
+  readonly gatewayStatus?: number
   /** An admitted client's requests with that method get no response until the promise resolves. */
   readonly hangs?: { readonly method: string; readonly until: Promise<void> }
   /** Responds 429 after the login, to every client or to the listed ones. */
@@ -37,6 +39,8 @@ export interface RepositoryRules {
   /** Replaces that status. */
   readonly limitStatus?: number
   readonly latencyMs?: number
+  /** The host of the token service. Default: that of the request. */
+  readonly realmHost?: string
   /** The first step that responds 503. */
   readonly failsAt?: 'challenge' | 'token' | 'content'
   /** Containerd's next admitted HEAD requests each take one of these, and fail in that way. */
@@ -117,11 +121,12 @@ export async function startLoginRegistry(
     await elapse(latencyMs + (user === 'expired' ? wrongPasswordMs : 0), "the registry's latency")
     response.setHeader('docker-distribution-api-version', 'registry/2.0')
     const fail = (status: number) => {
-      const realm = `https://${headers.host}/v2/${repository}/token/`
+      const realm = `https://${own.realmHost ?? headers.host}/v2/${repository}/token/`
       if (status === 401) response.setHeader('www-authenticate', `${scheme} realm="${realm}",service="lab"`)
       response.writeHead(status, { 'content-length': 0 }).end()
     }
     if (failsAt === 'challenge' || (failsAt === 'token' && kind === 'token')) return fail(503)
+    if (own.gatewayStatus && method === 'GET' && kind === 'manifests') return fail(own.gatewayStatus)
     if (isStarling && ownFailures > 0) {
       own.ownFailures = ownFailures - 1
       return fail(503)

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
+import type { ContainerdRelease } from '../support/containerd-release.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
@@ -18,6 +19,8 @@ import { shows } from './private-steps.ts'
 export const goneRegistry = 'gone.test'
 /** A further one, under which only retagged images exist. */
 export const localRegistry = 'local.test'
+/** Containerd itself cancels a pull after five minutes without progress. */
+const pullTimeoutMs = 360_000
 export const starlingProxyUser = 'starling'
 export const privateRules = { scheme: 'Bearer', admits: 'valid', refusal: 401 } as const
 export const shop = { namespace: 'shop' }
@@ -30,14 +33,21 @@ export interface PodSpec {
   readonly policy?: 'Always' | 'IfNotPresent'
 }
 
-/** @param env further variables for every node */
-export async function startGuardsLab(undo: AsyncDisposableStack, env: Readonly<Record<string, string>> = {}) {
+interface GuardsOptions {
+  /** Further variables for every node. */
+  readonly env?: Readonly<Record<string, string>>
+  /** Default: the newest containerd. */
+  readonly release?: ContainerdRelease | undefined
+}
+
+export async function startGuardsLab(undo: AsyncDisposableStack, { env, release }: GuardsOptions = {}) {
   const { apis, options } = await startPodApis(undo, 2)
   const network = options.network as NonNullable<typeof options.network>
   const isPod = (index: number) => index < apis.length
   const lab = await startKeepLab(undo, {
     ...options,
     nodes: 4,
+    releaseOf: () => release,
     starlingProxyUser,
     mirrors: [registry, goneRegistry, localRegistry],
     network: {
@@ -67,7 +77,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack, env: Readonly<R
 
   /** Returns the image ID, or the error. */
   async function pull({ containerd }: LabNode, name: string, secret?: PullSecret): Promise<string> {
-    using cri = openCri(containerd.socket)
+    using cri = openCri(containerd.socket, pullTimeoutMs)
     return await cri.pull(name, secret).catch(({ details }) => String(details))
   }
 
