@@ -30,7 +30,7 @@ describe('a node that has never had a peer, restarted in an outage', { skip: ski
       images.set(seed, image)
       await lab.push(seed, image)
     }
-    await lab.runPod(0, { images: [open, closed].map(nameOf), revision: '1' })
+    await lab.runPod(0, { images: [open, closed].map(nameOf), revision: '1', pullSecret: 'pull' })
     await eventually(async () => (await starling.metric('starling_kept_copies')) === 2, waiting)
     await eventually(async () => (await outlook(lab.node(0), nameOf(open))) === 'public', waiting)
     await lab.runPod(0, { images: [], revision: '2' })
@@ -41,28 +41,30 @@ describe('a node that has never had a peer, restarted in an outage', { skip: ski
   })
   after(() => undo.disposeAsync())
 
-  async function pullFor(namespace: string, target: string): Promise<string> {
+  async function pullFor(namespace: string, target: string, hasSecret = true): Promise<string> {
     const pod = podObject({
       name: 'waiting',
       namespace,
       images: [nameOf(target)],
       revision: '3',
       createdMs: 0,
+      pullSecret: 'pull',
     })
     lab.apis[0]?.pods.set('waiting', { ...pod, status: { containerStatuses: [] } })
     using cri = openCri(lab.node(0).containerd.socket)
-    return await cri.pull(nameOf(target), lab.node(0).pullSecret)
+    return await cri.pull(nameOf(target), hasSecret ? lab.node(0).pullSecret : undefined)
   }
 
   it('serves its kept public image to any namespace', async () => {
     assert.equal(await pullFor('other', open), images.get(open)?.config.digest)
   })
 
-  it('serves its kept private image only to the namespace that has run it', async () => {
+  it('serves its kept private image only to the namespace that has run it, while its secret exists', async () => {
     await eventually(async () => (await outlook(lab.node(0), nameOf(closed))) === 'namespaces', {
       timeoutMs: 30_000,
     })
     await assert.rejects(pullFor('other', closed))
+    await assert.rejects(pullFor('default', closed, false))
     assert.equal(await pullFor('default', closed), images.get(closed)?.config.digest)
   })
 })

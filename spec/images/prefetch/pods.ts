@@ -9,6 +9,7 @@ export interface TestPod {
   readonly namespace?: string
   readonly workload?: string
   readonly pullPolicy?: string
+  readonly pullSecret?: string
 }
 
 /** A pod as its controller creates it. Its UID is its name. */
@@ -26,6 +27,7 @@ export function podObject(pod: TestPod) {
       ownerReferences: [{ apiVersion: 'apps/v1', controller: true, uid: `uid-of-${owner.name}`, ...owner }],
     },
     spec: {
+      ...(pod.pullSecret && { imagePullSecrets: [{ name: pod.pullSecret }] }),
       containers: pod.images.map((image) => ({
         name: image,
         image,
