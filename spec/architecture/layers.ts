@@ -77,6 +77,7 @@ const pureFolders = [
   'lib/adapters/kubernetes/pre-pull/',
   'lib/tools/cluster-installer/plan/',
   'lib/tools/cluster-installer/repair/plan/',
+  'lib/tools/cli/plugin/rehearse/plan/',
 ]
 
 /** `base/core`, …, `node`, `bin`. Undefined for lib/index.ts and for files outside the product. */

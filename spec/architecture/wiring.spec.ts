@@ -125,6 +125,6 @@ it('every command that changes a node or a cluster has a quick test of that chan
     commands.map(([name]) => name),
     tested,
     // The plugin's `import` and `remove` run its steps.
-    [...readingCommands, ...readingSteps, 'starling plugin'],
+    [...readingCommands, 'kubectl starling rehearse', ...readingSteps, 'starling plugin'],
   )
 })

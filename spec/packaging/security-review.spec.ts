@@ -29,6 +29,7 @@ const program = `program.digest=${'a'.repeat(64)},program.parts=1,program.versio
 const everyOption = [
   '--set=prefetch.enabled=true,zoneFromNode=true,externalIP=true,startupTaint=true,ports.plain=5004',
   '--set=containerd.dockerCerts=true,trust.certificates=kubelet,retainLayers=true,lazyPulls=true,bootEntry=true',
+  '--set=kubeletDir=/var/lib/kubelet',
 ]
 
 const renderings = new Map<string, Promise<RenderedObject[]>>()

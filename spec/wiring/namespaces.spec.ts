@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { createOpsClient } from '../../lib/adapters/ops-client/client.ts'
 import { maxKeptUsers } from '../../lib/base/core/kept-image.ts'
+import type { PullVerdict } from '../../lib/base/core/rehearsal.ts'
 import { causesOf } from '../../lib/node/ops/page/causes.js'
 import { createCluster } from './harness/cluster.ts'
 import { becomes } from './harness/features.ts'
@@ -225,4 +227,17 @@ it('each namespace with a pod on a node keeps its record, however many run the b
   using _ = cluster.outage()
   await becomes(() => pullIn(a, 'team-0', image), image.config.digest)
   assert.equal(await pullIn(a, 'other', image), 'failed')
+})
+
+it('a rehearsal passes a private image only for the namespace that has run it', async () => {
+  const image = await cluster.seed(a, 'private/*:1')
+  using running = a.schedule(image, 'shop')
+  running.start()
+  const pod = { image: image.name, pullSecrets: ['secret'], hasCredentials: true }
+  const pulls = ['shop', 'guest'].map((namespace) => ({ ...pod, namespace }))
+  await becomes(async () => {
+    const ops = createOpsClient(b.at('ops.sock'))
+    const { verdicts } = await ops.admin<{ verdicts: PullVerdict[] }>('rehearse-pulls', { pulls })
+    return verdicts.map(({ obstacle, blockedBy }) => obstacle?.code ?? blockedBy)
+  }, [[1], 'private'])
 })

@@ -30,6 +30,9 @@ registryConfigs: {}
 # Trust the CAs of each node's operating system and hosts.toml files, and use the proxy of containerd's systemd service. An init
 # container copies them from a read-only mount of the host.
 hostCAs: true
+# The kubelet's root directory, such as /var/lib/kubelet. If it is set, the pod mounts its image_manager read-only, so that
+# "kubectl starling rehearse" can apply the credential checks of Kubernetes 1.35 to the images on a node.
+kubeletDir: ""
 # Regular expressions for registry/repository:tag. Matching images are neither advertised nor served.
 excludeReferences: []
 # The images whose pulls the upstream registry authorizes using the pod's credentials: credentials (all that were neither imported

@@ -58,6 +58,7 @@ export interface PredictionsOptions {
   readonly clock: Clock
 }
 
+const predictedPodName = 'a new pod'
 const ignore = () => {}
 const silent: Logger = { debug: ignore, info: ignore, warn: ignore, error: ignore, child: () => silent }
 const uncounted: Metrics = { count: ignore, set: ignore, observe: ignore }
@@ -88,7 +89,7 @@ export function createPredictions(options: PredictionsOptions) {
     const image = `${registry}/${repository}${target.kind === 'tag' ? ':' : '@'}${reference}`
     const waiting = {
       ...pod,
-      name: 'a new pod',
+      name: predictedPodName,
       uid: '',
       isFinished: false,
       images: [{ name: image, isAwaited: true }],
@@ -134,7 +135,10 @@ export function createPredictions(options: PredictionsOptions) {
       secrets,
     )
     const cause = isHeld && !isPrivate ? detail : reason
-    return { code, reason: obstacle?.subject ? `${cause} (${obstacle.subject})` : cause, fix }
+    const subject = obstacle?.subject?.endsWith(`/${predictedPodName}`) ? undefined : obstacle?.subject
+    // A name that no node holds counts as private, because nothing shows that it is public.
+    const shown = isPrivate && !isHeld ? 'no-holder' : code
+    return { code: shown, reason: subject ? `${cause} (${subject})` : cause, fix }
   }
 
   /** The same decision for a listed build, and a pod like those that have run it. It uses only the cached manifests, and never waits. */

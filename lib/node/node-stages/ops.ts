@@ -6,6 +6,7 @@ import { peerActions } from '../../mirror/routing/quarantine/release.ts'
 import type { Mirror } from '../mirror.ts'
 import { createOpsServer } from '../ops/server.ts'
 import { outageActions } from '../outages.ts'
+import { rehearsalActions } from '../rehearsal/actions.ts'
 import { createNodeView } from '../status/create-view.ts'
 import type { NodeContext } from './context.ts'
 import type { NodeParts } from './mirror.ts'
@@ -67,8 +68,13 @@ export function createView(
 }
 
 /** Creates the ops API, with the commands of each feature. */
-export function createOps({ common, network }: NodeContext, parts: NodeParts, view: NodeView): Service {
-  const { config, log } = common
+export function createOps(
+  { common, options, network, late }: NodeContext,
+  parts: NodeParts,
+  view: NodeView,
+): Service {
+  const { config, log, clock } = common
+  const { listPods, readNamespace } = options
   return createOpsServer(
     complete({
       view,
@@ -82,6 +88,7 @@ export function createOps({ common, network }: NodeContext, parts: NodeParts, vi
         parts.spread.admin,
         parts.kept.admin,
         parts.repair.admin,
+        rehearsalActions(complete(parts, { mirror: late.mirror.get(), clock, listPods, readNamespace })),
         parts.clusterImports.admin,
       ),
       log,

@@ -23,6 +23,8 @@ const adminPath = '/api/v1/admin/'
 const eventsPath = '/api/v1/events'
 /** Large enough for the image names of a large pre-pull request. */
 const maxAdminBodySizeBytes = 131_072
+/** A rehearsal sends the pulls of all workloads together, because one pod can block another's pull. */
+const maxRehearsalSizeBytes = 4 * 2 ** 20
 /** The number of list entries that can be serialized within a few milliseconds. */
 const entriesPerPiece = 1000
 
@@ -49,7 +51,7 @@ export interface RoutesOptions {
 
 /** Agents support only these actions. All others require a server. */
 function isAgentAction(action: string): boolean {
-  return /^(?:peers|spread|imports|keep|outage|repair)-/.test(action)
+  return /^(?:peers|spread|imports|keep|outage|repair|rehearse)-/.test(action)
 }
 
 function errorBody(code: string, message: string): object {
@@ -118,8 +120,7 @@ export function createRoutes(options: RoutesOptions): FastifyInstance {
     return reply.code(500).send(errorBody('INTERNAL', "internal error; see the node's log for details"))
   })
 
-  app.post(`${adminPath}:action`, async (request) => {
-    const { action } = request.params as { action: string }
+  async function runAction(action: string, body: unknown): Promise<unknown> {
     const act = Object.hasOwn(options.admin, action) ? options.admin[action] : undefined
     if (act === undefined) {
       const why = Object.keys(options.admin).every(isAgentAction)
@@ -127,8 +128,14 @@ export function createRoutes(options: RoutesOptions): FastifyInstance {
         : 'unknown action'
       throw new StarlingError('NOT_FOUND', `${action.slice(0, 100)}: ${why}`)
     }
-    return act(request.body)
-  })
+    return act(body)
+  }
+  app.post<{ Params: { action: string } }>(`${adminPath}:action`, ({ params, body }) =>
+    runAction(params.action, body),
+  )
+  app.post(`${adminPath}rehearse-pulls`, { bodyLimit: maxRehearsalSizeBytes }, ({ body }) =>
+    runAction('rehearse-pulls', body),
+  )
   for (const route of getRoutes) {
     // The wildcard lets clients send image references without escaping slashes.
     const path = route.path.replace('{image}', '*').replace(/\{(\w+)\}/, ':name')

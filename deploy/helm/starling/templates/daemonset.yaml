@@ -167,6 +167,9 @@ spec:
             - {name: SSL_CERT_DIR, value: "/etc/ssl/certs:/etc/starling-system-cas"}
             {{- end }}
             {{- end }}
+            {{- if .Values.kubeletDir }}
+            - {name: STARLING_PULL_RECORDS_DIR, value: /etc/starling-pull-records}
+            {{- end }}
             {{- with .Values.extraEnv }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - {name: p2p, containerPort: {{ .Values.ports.p2p }}}
@@ -208,6 +211,9 @@ spec:
             - {name: host-cas, mountPath: /etc/starling-cas, readOnly: true}
             - {name: system-cas, mountPath: /etc/starling-system-cas, readOnly: true}
             {{- end }}
+            {{- if .Values.kubeletDir }}
+            - {name: pull-records, mountPath: /etc/starling-pull-records, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {name: config, secret: {secretName: {{ include "starling.name" . }}, defaultMode: 0400}}
@@ -235,5 +241,8 @@ spec:
         - {name: host-cas, emptyDir: {}}
         # Shows a CA that is added later, unless the directory only links to its bundle.
         - {name: system-cas, hostPath: {path: /etc/ssl/certs, type: DirectoryOrCreate}}
+        {{- end }}
+        {{- with .Values.kubeletDir }}
+        - {name: pull-records, hostPath: {path: {{ printf "%s/image_manager" . | clean | quote }}, type: DirectoryOrCreate}}
         {{- end }}
         {{- with .Values.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}

@@ -58,7 +58,7 @@ export function placingResource(pod: Fields, options: PlacementOptions): string 
   return selectsNodes ? undefined : extendedResources(pod)[0]
 }
 
-function extendedResources(pod: Fields): string[] {
+export function extendedResources(pod: Fields): string[] {
   const names = containersOf(pod).flatMap(({ resources }) =>
     Object.keys(fieldsOf(fieldsOf(resources).limits)),
   )

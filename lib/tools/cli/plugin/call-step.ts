@@ -35,8 +35,8 @@ import {
 const maxMessageLength = 32 * 2 ** 20
 const concurrentNodes = 10
 const exitTimeoutMs = 15_000
-/** A survey changes nothing, so a removal can skip its node sooner. */
-const idleTimeoutMsOf = (name: StepName) => (name === 'survey' ? 20_000 : 60_000)
+/** These steps change nothing, so a command can skip their node sooner. */
+const idleTimeoutMsOf = (name: StepName) => (name === 'survey' || name === 'rehearse' ? 20_000 : 60_000)
 
 export interface StepOptions {
   /** The file descriptor of an archive, which kubectl reads directly. */

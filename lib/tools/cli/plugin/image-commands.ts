@@ -2,15 +2,16 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import { isCopies } from '../../../base/archive/import-entries.ts'
 import { type CliContext, examples } from '../context.ts'
 import { addCommand } from '../installer/commands.ts'
-import { integerIn } from '../option-values.ts'
+import { append, integerIn } from '../option-values.ts'
 import { outputOption } from '../output.ts'
 import type { ClusterImportOptions } from './import.ts'
+import type { RehearseOptions } from './rehearse/command.ts'
 import type { RemoveOptions } from './remove.ts'
 import { type PluginSession, untilInterrupted } from './session.ts'
 
 type WithNamespace<T> = T & { readonly namespace: string }
 
-/** Adds `import` and `remove`, which run steps in several pods. */
+/** Adds `import`, `remove` and `rehearse`, which run steps in several pods. */
 export function addImageCommands(
   program: Command,
   context: CliContext,
@@ -85,6 +86,33 @@ export function addImageCommands(
     .action((args: readonly string[], options: WithNamespace<Omit<RemoveOptions, 'args'>>) =>
       inCluster(options.namespace, async (session) =>
         (await import('./remove.ts')).removeImages(session, { ...options, args }),
+      ),
+    )
+
+  addCommand(
+    program,
+    'rehearse',
+    'List the workloads that would not start if their registries failed now. Changes nothing. Exits with 1 unless every workload is known to start.',
+  )
+    .option('--workload-namespace <name>', 'test only this namespace; repeatable (default: all)', append)
+    .option('--registry <host>', 'assume that only this registry fails; repeatable', append)
+    .option('--node <name>', 'test only this node; repeatable', append)
+    .option('-l, --selector <labels>', 'test only the nodes with these labels')
+    .option('--read-data', 'also read and verify each blob once')
+    .addOption(outputOption())
+    .addHelpText(
+      'after',
+      examples(
+        ['kubectl starling rehearse', 'Test every workload on every eligible node'],
+        [
+          'kubectl starling rehearse --workload-namespace shop --registry docker.io',
+          'Test one namespace without Docker Hub',
+        ],
+      ),
+    )
+    .action((options: WithNamespace<RehearseOptions>) =>
+      inCluster(options.namespace, async (session) =>
+        (await import('./rehearse/command.ts')).rehearseOutage(session, options),
       ),
     )
 }

@@ -1,10 +1,11 @@
 /**
- * `import` and `remove` run steps in the pods, with `starling plugin STEP`. A step reads one JSON request, and prints one JSON
+ * `import`, `remove` and `rehearse` run steps in the pods, with `starling plugin STEP`. A step reads one JSON request, and prints one JSON
  * message on each line. The plugin builds every request, so a pod's result never makes another node run a command. An incompatible
  * change needs a new name for the step, because the pods' version can differ from the plugin's.
  */
 import type { Build, Entry, Removal } from '../../../../base/archive/import-entries.ts'
 import {
+  flag,
   list,
   nullable,
   number,
@@ -16,6 +17,12 @@ import {
   text,
 } from '../../../../base/core/api/shape.ts'
 import type { Digest } from '../../../../base/core/digest.ts'
+import {
+  blobReadSchema,
+  type NeededBlob,
+  type PullQuery,
+  rehearsedPullSchema,
+} from '../../../../base/core/rehearsal.ts'
 import type { NewBuild } from '../../../../images/import/desired/placement.ts'
 import { holdingSchema } from '../../../../images/import/remove.ts'
 
@@ -67,6 +74,10 @@ export interface StepRequests {
     readonly ended: readonly { readonly entry: Removal; readonly digests: readonly Digest[] }[]
     readonly deleted: readonly { readonly image: string; readonly digests: readonly Digest[] }[]
   }
+  /** On every node: predicts these pulls in an outage, and reports the images that the kubelet has. */
+  rehearse: { readonly pulls: readonly PullQuery[]; readonly listsBlobs: boolean }
+  /** On one node for each blob: verifies its digest. */
+  'read-blobs': { readonly blobs: readonly NeededBlob[] }
 }
 
 export type StepName = keyof StepRequests
@@ -98,6 +109,8 @@ const schemas = {
   entries: object({ entries: list(entry), nowMs: number }),
   survey: object({ holdings: list(holdingSchema) }),
   remove: object({}),
+  rehearse: object({ reports: list(rehearsedPullSchema), hasBootEntry: flag }),
+  'read-blobs': object({ reads: list(blobReadSchema) }),
 } satisfies Record<StepName, unknown>
 
 export type StepResult<Name extends StepName> = TypeOf<(typeof schemas)[Name]>

@@ -26,6 +26,8 @@ const steps: { readonly [Name in StepName]: () => Promise<PodStep<Name>> } = {
   entries: async () => (await import('./remove-steps.ts')).listEntries,
   survey: async () => (await import('./remove-steps.ts')).survey,
   remove: async () => (await import('./remove-steps.ts')).remove,
+  rehearse: async () => (await import('./rehearse-steps.ts')).rehearse,
+  'read-blobs': async () => (await import('./rehearse-steps.ts')).readBlobs,
 }
 
 /**
