@@ -9,7 +9,7 @@ import { apiServerValues, inStarling } from '../support/kube/chart.ts'
 import { type KubeCluster, registryName, runPod, startKubernetes } from '../support/kube/cluster.ts'
 import { nodeImage, sleepingImage } from '../support/kube/images.ts'
 import { findKubernetes, type KubePrograms } from '../support/kube/programs.ts'
-import { measure } from '../support/limits.ts'
+import { isMeasuring, measure } from '../support/limits.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { readPackageFile } from '../support/project.ts'
@@ -133,7 +133,7 @@ describe("the plugin's executable on a PATH with only kubectl and Helm", { skip 
     await install('released')
     await assertRuns(lastVersion)
     const seconds = { released: Number.POSITIVE_INFINITY, next: Number.POSITIVE_INFINITY }
-    for (let round = 0; round < 10; round += 1)
+    for (let round = 0; round < (isMeasuring ? 10 : 1); round += 1)
       for (const version of ['released', 'next'] as const) {
         const startMs = performance.now()
         assert.match(await plugin(version, 'status'), /node-\d/)
