@@ -17,7 +17,13 @@ const store = { type: 'containerd', socket: '/run/k0s/containerd.sock', namespac
 
 /** A started watch, whose attempts end only through `respond`, or when they are aborted. */
 function startWatch(findings: readonly CheckLine[] = [], settings: object = {}) {
-  const config = { store, certsDir: '/certs.d', manageHosts: true, registry: {}, ...settings } as unknown as NodeConfig
+  const config = {
+    store,
+    certsDir: '/certs.d',
+    manageHosts: true,
+    registry: {},
+    ...settings,
+  } as unknown as NodeConfig
   const attempts: ((result: ReachResult) => void)[] = []
   const world = { connectedMs: 1 as number | undefined }
   const nothing = async () => {}

@@ -273,7 +273,9 @@ export function createLookups(options: LookupOptions): Pick<RegistryControl, 'lo
 
   return {
     lookup: (query) =>
-      query.head ? credentialTests.run(query, (test) => lookup(query, test)) : lookup(query),
+      query.head || query.target.kind === 'tag'
+        ? credentialTests.run(query, (test) => lookup(query, test))
+        : lookup(query),
     list,
   }
 }

@@ -53,14 +53,14 @@ async function divert(t: TestContext, way: (origin: string) => Respond, hostname
 
 for (const [title, way] of Object.entries(ways))
   for (const hostname of ['127.0.0.1', 'localhost'])
-    it(`follows ${title} to ${hostname} in no request, and reports neither an outage nor a refusal`, async (t) => {
+    it(`follows ${title} to ${hostname} in no request, and reports no outage, but ends the image's grant`, async (t) => {
       const { client, origin, reached } = await divert(t, way, hostname)
       const problem = `registry.test has a redirect or token realm to ${origin} (a loopback address), which the destination policy forbids`
-      const undecided = { state: 'undecided', problem, isLate: true, isDiverted: true }
+      const undecided = { state: 'undecided', problem, isLate: true, isDiverted: true, isDenied: true }
       for (const options of [forPull, {}]) assert.deepEqual(await client.checkTag(name, options), undecided)
       assert.deepEqual(await client.recheckTag(name), undecided)
       const probe = await client.probeImage(image, { held: [digest] })
-      assert.deepEqual(probe, { result: 'unknown', cause: 'obstructed', problem })
+      assert.deepEqual(probe, { result: 'unknown', cause: 'obstructed', problem, denial: 'refused' })
       assert.equal(await client.checkOutage(image, 'usual'), 'unclear')
       assert.deepEqual(await client.probeRegistry(name.registry), { state: 'up' })
       assert.equal((await client.findOpenHost(name.registry))[0]?.problem, problem)

@@ -163,8 +163,18 @@ export async function startHttpNodes({
             await response.toArray()
             return response.statusCode ?? 0
           }
-          if (key === 'member')
-            return (await fetchFrom(endpoint, credentials, path, { method, agent })).status
+          if (key === 'member') {
+            const send = (to: string, options: object) =>
+              fetchFrom(endpoint, credentials, to, { agent, ...options })
+            const { status, headers } = await send(path, { method })
+            const ownRealm = `Bearer realm="https://${endpoint.host}:${endpoint.port}`
+            const challenge = headers['www-authenticate']
+            // Only a pod's pull is tested for credentials, and only by the node's own mirror.
+            if (namespace === undefined || !challenge?.startsWith(`${ownRealm}/`)) return status
+            const grant = await send(challenge.slice(ownRealm.length, -1), { method: 'POST' })
+            const authorization = `Bearer ${JSON.parse(String(grant.body)).access_token}`
+            return (await send(path, { method, headers: { authorization } })).status
+          }
           const response = await fetch(`http://${host}:${plain?.port}${path}`, { method })
           await response.arrayBuffer()
           return response.status

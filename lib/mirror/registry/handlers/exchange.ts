@@ -89,7 +89,7 @@ export class Exchange {
   ): Promise<Found | FoundDownload | FoundSpool | undefined> {
     const { registry, from, head, platform, isListedLayer, entry } = this.request
     const wanted = !head && this.rights.downloadsForNode && target.kind === 'digest'
-    const token = head ? parseToken(this.headers.authorization) : undefined
+    const token = parseToken(this.headers.authorization)
     const answer = await services.control.lookup({
       registry,
       target,

@@ -42,7 +42,9 @@ export function outageText(values: ChartValues): string[] {
   const mode = mergeValues(...[values.public, values.config?.public].filter(isObject)).duringOutage
   const permission =
     mode === 'namespaces'
-      ? ['Starling may read namespaces and list all pods, which shows their environment variables but no Secret']
+      ? [
+          'Starling may read namespaces and list all pods, which shows their environment variables but no Secret',
+        ]
       : []
   if (String(values.config?.private ?? values.private) === '') return permission
   if (!managesHosts(values))

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type {
+  KubeletRecord,
   NeededBlob,
   PullQuery,
-  KubeletRecord,
   RehearsedPull,
 } from '../../../../lib/base/core/rehearsal.ts'
 import type { RehearsalReport } from '../../../../lib/tools/cli/plugin/rehearse/plan/report.ts'

@@ -14,9 +14,9 @@ import type {
 import { eligibilityOf } from './plan/eligibility.ts'
 import type { ClusterLookups } from './plan/kubelet.ts'
 import type { ListedNode } from './plan/objects.ts'
-import { type StartFinding, type RehearsalReport, reportOf, unrehearsedCode } from './plan/report.ts'
-import { type HasSecret, judgeStart, type RehearsedNode, queriesOf } from './plan/verdict.ts'
-import { titleOf, type RehearsedWorkload } from './plan/workloads.ts'
+import { type RehearsalReport, reportOf, type StartFinding, unrehearsedCode } from './plan/report.ts'
+import { type HasSecret, judgeStart, queriesOf, type RehearsedNode } from './plan/verdict.ts'
+import { type RehearsedWorkload, titleOf } from './plan/workloads.ts'
 import { readData } from './read-data.ts'
 
 /** Each is one kubectl process, which mostly waits. */

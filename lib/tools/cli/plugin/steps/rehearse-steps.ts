@@ -8,8 +8,8 @@ import type { NodeConfig } from '../../../../base/core/config.ts'
 import { tryParseReference } from '../../../../base/core/reference.ts'
 import {
   type BlobRead,
-  type PullQuery,
   type KubeletRecord,
+  type PullQuery,
   type RehearsalActions,
   rehearsalTimeoutMs,
 } from '../../../../base/core/rehearsal.ts'

@@ -1,7 +1,7 @@
 // The scheduler's filters that depend only on the node. Those that depend on other pods, free capacity or volumes can change in an outage.
 
-import { extendedResources } from '../../../../../adapters/kubernetes/pre-pull/placement.ts'
 import type { Taint } from '../../../../../adapters/kubernetes/node-api.ts'
+import { extendedResources } from '../../../../../adapters/kubernetes/pre-pull/placement.ts'
 import type { ListedNode, Requirement, Toleration } from './objects.ts'
 import type { RehearsedWorkload } from './workloads.ts'
 

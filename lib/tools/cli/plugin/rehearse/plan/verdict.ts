@@ -2,8 +2,8 @@
 
 import { advice } from '../../../../../base/core/advice.ts'
 import {
-  type PullQuery,
   type KubeletRecord,
+  type PullQuery,
   type RehearsedPull,
   recordedName,
   type StartObstacle,
