@@ -81,7 +81,7 @@ const dryRuns: readonly (readonly [string, Scene, string[], string[]])[] = [
   ],
   ['kubectl starling pause', pause, ['--yes'], ['patch starling']],
   ['kubectl starling resume', resume, ['--yes'], ['patch starling']],
-  ['kubectl starling remove', removeImport, ['--yes'], ['a: remove', 'record']],
+  ['kubectl starling remove', removeImport, ['--yes'], ['a: delete', 'record']],
   ['kubectl starling rollback', rollback, ['--yes'], ['helm upgrade']],
   ['kubectl starling repair', repair, ['--yes'], ['repair-start']],
 ]
@@ -104,7 +104,7 @@ const prompts: readonly (readonly [string, Scene, string, number, string])[] = [
   ],
   ['kubectl starling pause', pause, '--yes', 1, 'patch starling'],
   ['kubectl starling resume', resume, '--yes', 1, 'patch starling'],
-  ['kubectl starling remove', removeImport, '--yes', 1, 'a: remove'],
+  ['kubectl starling remove', removeImport, '--yes', 1, 'a: delete'],
   ['kubectl starling rollback', rollback, '--yes', 1, 'helm upgrade'],
   ['kubectl starling repair', repair, '--yes', 1, 'repair-start'],
 ]

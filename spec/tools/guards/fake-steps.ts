@@ -47,7 +47,7 @@ export const importedEverywhere: FakeSteps = (step) => ({
 
 export async function runWithSteps(t: TestContext, steps: FakeSteps, ...args: readonly string[]) {
   const { main } = await import('../../../lib/tools/cli/plugin/main.ts')
-  /** By node and step, such as `a: remove`. `record` has the patch of the ConfigMap. */
+  /** By node and step, such as `a: delete`. `record` has the patch of the ConfigMap. */
   const requests = new Map<string, unknown>()
   async function kubectl(words: readonly string[], _?: ToolOptions): Promise<string> {
     const file = words.find((word) => word.startsWith('--patch-file='))?.split('=')[1]
@@ -78,5 +78,5 @@ export async function runWithSteps(t: TestContext, steps: FakeSteps, ...args: re
   ]
   const outcome = await runInProcess(main, args)
   for (const { mock } of mocks) mock.restore()
-  return { ...outcome, requests, changes: [...requests.keys()].filter((key) => /remove|record/.test(key)) }
+  return { ...outcome, requests, changes: [...requests.keys()].filter((key) => /delete|record/.test(key)) }
 }

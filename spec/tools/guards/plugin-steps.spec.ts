@@ -30,7 +30,7 @@ describe('remove', () => {
     const entry = { name: importedName, revision: 1000 }
     const request = { ended: [{ entry, digests }], deleted: [{ image: importedName, digests }] }
     assert.deepEqual(
-      ['a: remove', 'b: remove', 'record'].map((key) => requests.get(key)),
+      ['a: delete', 'b: delete', 'record'].map((key) => requests.get(key)),
       [request, request, { [keyOf(entry)]: JSON.stringify(entry) }],
     )
   })
@@ -38,15 +38,15 @@ describe('remove', () => {
   it('deletes nothing, and needs no confirmation, with --keep-image', async (t) => {
     const { requests } = await runWithSteps(t, importedEverywhere, 'remove', importedName, '--keep-image')
     const entry = { name: importedName, revision: 1000, keepsImage: true }
-    assert.deepEqual(requests.get('b: remove'), { ended: [{ entry, digests }], deleted: [] })
+    assert.deepEqual(requests.get('b: delete'), { ended: [{ entry, digests }], deleted: [] })
   })
 
   it('changes only one node with --node, and confirms only for the last copy', async (t) => {
     const prompts = typeAtPrompts(t)
     const args = ['remove', importedName, '--node=b']
     const { requests, changes } = await runWithSteps(t, importedEverywhere, ...args)
-    assert.deepEqual([changes, prompts], [['b: remove'], []])
-    assert.deepEqual(requests.get('b: remove'), { ended: [], deleted: [{ image: importedName, digests }] })
+    assert.deepEqual([changes, prompts], [['b: delete'], []])
+    assert.deepEqual(requests.get('b: delete'), { ended: [], deleted: [{ image: importedName, digests }] })
     const last = await runWithSteps(
       t,
       except({ 'a: survey': surveyOf(holdingOf(importedName, false)) }),
@@ -61,7 +61,7 @@ describe('remove', () => {
     assert.deepEqual([unreachable.changes, prompts.length], [[], 1])
     const pulled = except({ entries: entriesOf(), survey: surveyOf(holdingOf(importedName, false)) })
     const { changes } = await runWithSteps(t, pulled, 'remove', importedName)
-    assert.deepEqual([changes, prompts.length], [['a: remove', 'b: remove'], 1])
+    assert.deepEqual([changes, prompts.length], [['a: delete', 'b: delete'], 1])
   })
 
   it('deletes nothing on a node whose copies it has not seen', async (t) => {
@@ -72,7 +72,7 @@ describe('remove', () => {
       importedName,
       '--yes',
     )
-    assert.deepEqual([code, changes], [1, ['a: remove', 'record']])
+    assert.deepEqual([code, changes], [1, ['a: delete', 'record']])
   })
 
   const other = { ...imported, name: 'registry.test/other:1' }
@@ -95,7 +95,7 @@ describe('remove', () => {
         ),
       })
       const { requests } = await runWithSteps(t, steps, 'remove', ...line.split(' '), '--yes')
-      const { deleted } = Object(requests.get('a: remove'))
+      const { deleted } = Object(requests.get('a: delete'))
       assert.deepEqual(
         deleted.map(({ image }: { image: string }) => image),
         expected,
@@ -118,7 +118,7 @@ describe('remove', () => {
     for (const options of [[], ['--all-builds']]) {
       const { code, requests } = await runWithSteps(t, steps, 'remove', importedName, ...options)
       assert.deepEqual(
-        [code, requests.get('a: survey'), requests.get('a: remove')],
+        [code, requests.get('a: survey'), requests.get('a: delete')],
         [
           0,
           { images: [importedName], allBuilds: options.map(() => importedName) },
@@ -133,7 +133,7 @@ describe('remove', () => {
     const steps = except({
       'a: survey': surveyOf(holdingOf(importedName), holdingOf(other.name, false)),
       'b: survey': surveyOf(empty, holdingOf(other.name, false)),
-      'b: remove': 'EOF',
+      'b: delete': 'EOF',
     })
     const reportOf = async (option: string) => {
       const args = ['remove', importedName, other.name, option, '--output=json']

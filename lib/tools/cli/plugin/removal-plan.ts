@@ -141,7 +141,7 @@ export function removalRequest(
   removals: readonly ImageRemoval[],
   known: readonly Entry[],
   nowMs: number,
-): StepRequests['remove'] {
+): StepRequests['delete'] {
   const terms = keepImage && { keepsImage: keepImage }
   return {
     ended: removals

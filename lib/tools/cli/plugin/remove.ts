@@ -50,7 +50,7 @@ export async function removeImages(session: PluginSession, options: RemoveOption
   const request = removalRequest(options, removals, known, nowMs)
   await withoutInterruption(session, async (steady) => {
     const targets = pods.filter(({ node }) => surveys.results.has(node) && isChosen(node))
-    const { missed } = await callOnNodes(steady, targets, 'remove', request)
+    const { missed } = await callOnNodes(steady, targets, 'delete', request)
     const ended = request.ended.map(({ entry }) => entry)
     const isRecorded = options.node === undefined && (await record(steady, recorded, ended))
     report(context, options, removals, [...unsurveyed, ...missed].sort(), isRecorded)

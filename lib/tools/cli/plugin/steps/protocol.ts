@@ -70,7 +70,7 @@ export interface StepRequests {
   /** On every node: reports its names of the images, and of all builds of the tags or repositories in `allBuilds`. */
   survey: { readonly images: readonly string[]; readonly allBuilds: readonly string[] }
   /** On every node: passes the removals of imports to the reconciler, and deletes the other images. */
-  remove: {
+  delete: {
     readonly ended: readonly { readonly entry: Removal; readonly digests: readonly Digest[] }[]
     readonly deleted: readonly { readonly image: string; readonly digests: readonly Digest[] }[]
   }
@@ -108,7 +108,7 @@ const schemas = {
   /** The workstation's clock may be wrong, so a revision uses the node's. */
   entries: object({ entries: list(entry), nowMs: number }),
   survey: object({ holdings: list(holdingSchema) }),
-  remove: object({}),
+  delete: object({}),
   rehearse: object({ reports: list(rehearsedPullSchema), hasBootEntry: flag }),
   'read-blobs': object({ reads: list(blobReadSchema) }),
 } satisfies Record<StepName, unknown>

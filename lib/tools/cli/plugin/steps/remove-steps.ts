@@ -35,7 +35,7 @@ export const survey: PodStep<'survey'> = async ({ images, allBuilds }, { config 
   return { holdings }
 }
 
-export const remove: PodStep<'remove'> = async ({ ended, deleted }, { config, note }) => {
+export const deleteBuilds: PodStep<'delete'> = async ({ ended, deleted }, { config, note }) => {
   const node = importsClient(config.ops.socket)
   for (const { entry, digests } of ended) await node.remove(entry, digests)
   const names = new Set(ended.map(({ entry }) => entry.name))

@@ -25,7 +25,7 @@ const steps: { readonly [Name in StepName]: () => Promise<PodStep<Name>> } = {
   discard: async () => (await import('./import-staging.ts')).discard,
   entries: async () => (await import('./remove-steps.ts')).listEntries,
   survey: async () => (await import('./remove-steps.ts')).survey,
-  remove: async () => (await import('./remove-steps.ts')).remove,
+  delete: async () => (await import('./remove-steps.ts')).deleteBuilds,
   rehearse: async () => (await import('./rehearse-steps.ts')).rehearse,
   'read-blobs': async () => (await import('./rehearse-steps.ts')).readBlobs,
 }
