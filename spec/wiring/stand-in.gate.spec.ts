@@ -181,7 +181,7 @@ for (const discardsLayers of [false, true])
       const seen = new Set<string>()
       using _ = registry.intercept(({ method, url = '', headers }, response) => {
         seen.add(`${method} ${url.replace(/\?.*/, '')} ${headers.authorization}`)
-        if (url.startsWith('/realm')) response.end(JSON.stringify({ token: 'get', access_token: 'post' }))
+        if (url.startsWith('/realm')) response.end(JSON.stringify({ access_token: method }))
         else if (headers.authorization) response.writeHead(404).end()
         else response.writeHead(401, { 'www-authenticate': `Bearer realm="${registry.url}/realm"` }).end()
       })

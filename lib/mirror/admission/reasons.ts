@@ -87,7 +87,7 @@ export function obstacleOf(
         ifBroken: declare,
       }
     case 'no-credentials': {
-      const fix = `create the Secret, or correct its entry for the registry; or run ${advice.plugin(`outage ${registry}`)}, after which any pod on that node may be able to run the image`
+      const fix = `create the Secret, or correct its entry for the registry. If the image needs no login, ${advice.publish('REPOSITORY')}, which opens it to every pod. Otherwise run ${advice.plugin(`outage ${registry}`)}, after which any pod on that node may be able to run the image`
       return {
         reason: "the pull had no credentials, so the pod's pull Secret is probably missing",
         subject: `secret ${decision.secret}`,

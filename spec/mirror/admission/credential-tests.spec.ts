@@ -31,12 +31,16 @@ describe('a lookup that tests for credentials', () => {
     })
 
   it("takes the result from the token of the pull's earlier request, and leaves that lookup alone", async () => {
-    const { request, results } = setUp()
+    const { request, results, tests } = setUp()
     const { challenge = '' } = await request(queryOf('1'))
-    await request({ ...queryOf('2'), token: { challenge, hasCredentials: true } })
+    const other = await tests.run(
+      { ...queryOf('2'), token: { challenge, hasCredentials: true } },
+      async (test) => miss('r.test', 'unknown-tag', String(await test())),
+    )
+    assert.deepEqual([other, results], [miss('r.test', 'unknown-tag', 'true'), []])
     await request({ ...queryOf('1'), token: { challenge, hasCredentials: false } })
     await request({ ...queryOf('1'), token: { challenge: 'unknown', hasCredentials: false } })
-    assert.deepEqual(results, [true, false, false])
+    assert.deepEqual(results, [false, false])
   })
 
   it('finds none if the client does not respond, or if too many tests are pending', async (t) => {
@@ -75,6 +79,7 @@ describe('a token', () => {
       ['GET', `${pathname}.POST`],
       ['POST', `/v2${pathname}`],
       ['POST', '/v2/app/manifests/latest'],
+      ['GET', '/v2/ab/manifests/latest'],
     ] as const)
       assert.equal(tokenFor(method, url), undefined, url)
     for (const header of [undefined, 'Bearer POST', 'Basic starling.a.POST'])

@@ -134,6 +134,15 @@ describe("the kubelet's retry", () => {
       assert.equal(await parts.download(), isLeft)
     })
 
+  it('tries the registry again some time after a timeout', async () => {
+    const { download, clock } = setUp()
+    await download()
+    clock.nowMs = 30_000
+    assert.equal(await download(), false)
+    clock.nowMs = 100_000
+    assert.equal(await download(), true)
+  })
+
   it('gets the manifest from the registry if no second entry would have shown a block', async () => {
     const { download, blob, clock } = setUp()
     await download(blob, null)

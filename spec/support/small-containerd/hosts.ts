@@ -48,7 +48,7 @@ function hostAt(url: string, { credentials, ...options }: HostOptions): Registry
         const form = credentials && String(new URLSearchParams({ username, password }))
         const grant = Object(await json(await send({ method: form ? 'POST' : 'GET' }, realm, form)))
         body = await send({
-          headers: { ...headers, authorization: `Bearer ${form ? grant.access_token : grant.token}` },
+          headers: { ...headers, authorization: `Bearer ${grant.access_token}` },
         })
       } else if (body.statusCode === 401 && credentials !== undefined)
         body = await send({ auth: credentials })

@@ -87,11 +87,11 @@ export class RegistryHandler {
   ): Promise<void> {
     const { method = '', url = '' } = request
     const token = client.ok && !client.isAnonymous && !client.boot ? tokenFor(method, url) : undefined
-    // The server discards every request's body. Containerd expects another field in response to each method.
+    // The server discards every request's body.
     if (token !== undefined)
       return void response
         .setHeader('content-type', 'application/json')
-        .end(JSON.stringify({ token, access_token: token }))
+        .end(JSON.stringify({ access_token: token }))
     if (client.ok && !client.boot && isReachTest(url))
       return void response.writeHead(reachTestResponse.status, reachTestResponse.phrase).end()
     const startedMs = this.#services.now()
