@@ -25,7 +25,11 @@ const node = (name: string, containerRuntimeVersion = 'containerd://2.1.0') => (
 /** Returns the suite's result and its changes. Every command of the plugin fails. */
 async function run(t: TestContext, objects: Readonly<Record<string, readonly object[]>>, canCreate = true) {
   const changes: string[] = []
-  const lists: typeof objects = { nodes: [node('a'), node('b')], ...objects }
+  const lists: typeof objects = {
+    nodes: [node('a'), node('b')],
+    serviceaccount: [named('default')],
+    ...objects,
+  }
   t.mock.method(Cluster.prototype, 'plugin', () => Promise.reject(new Error('failed')))
   t.mock.method(ClusterTools.prototype, 'run', async (program: string, args: readonly string[]) => {
     if (program === 'kubectl') assert.ok(args.includes('--context=disposable'))

@@ -119,7 +119,7 @@ for (const release of await testedReleases()) {
 
     it('starling explain reports that containerd needs a restart', async () => {
       const said = await machine(0).type(...starling, 'explain', 'images.test/team/other:1')
-      assert.match(said, /^containerd +warning +.*restart containerd$/m)
+      assert.match(said, /^containerd +wrong +a test pull ignored .*restart containerd$/m)
     })
 
     it('an invalid token is reported, and replaced by the next run', async () => {

@@ -10,6 +10,7 @@ import {
   ownCleanupDaemonSet,
   withdrawalDaemonSet,
 } from '../../lib/tools/cluster-installer/plan/task-pods.ts'
+import { withPriority } from '../../lib/tools/cluster-installer/start-task.ts'
 
 interface SecurityContext {
   readonly runAsUser?: number
@@ -59,7 +60,9 @@ export function podsOf(objects: readonly RenderedObject[]): [name: string, spec:
   const tasks = {
     inspect: inspectionDaemonSet(agent, { paths: {}, managesHosts: true, ports: [] }),
     pause:
-      agent.metadata.annotations?.['starling/withdraws'] === 'true' ? withdrawalDaemonSet(agent) : undefined,
+      agent.metadata.annotations?.['starling/withdraws'] === 'true'
+        ? withPriority(withdrawalDaemonSet(agent), agent)
+        : undefined,
     uninstall: cleanupDaemonSet(agent),
     purge: ownCleanupDaemonSet(agent, footprintOf(agent) ?? assert.fail(), true),
   }
