@@ -8,8 +8,9 @@ export const reachTestRepository = 'starling/reach-test'
 /** Containerd does not repeat a request after this status. */
 export const reachTestResponse = { status: 424, phrase: 'Starling Mirror Reached' } as const
 
+/** Older versions of containerd also request the digest as a blob. */
 export const isReachTest = (url: string): boolean =>
-  url.startsWith(`/v2/${reachTestRepository}/manifests/${impossibleDigest}`)
+  url.startsWith(`/v2/${reachTestRepository}/`) && url.includes(impossibleDigest)
 
 export type ReachResult =
   | { readonly state: 'reached' }
