@@ -172,6 +172,7 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     )
     assert.deepEqual(stdout.match(/kind: Job|verbs: .*\]/g), [
       'verbs: [list]',
+      'verbs: [get]',
       'verbs: [create]',
       'verbs: [list]',
       'kind: Job',
@@ -305,8 +306,11 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
     )
     assert.deepEqual((await render()).stdout.match(/resources: \[.*\]/g), [
       'resources: [pods], verbs: [list]',
+      'resources: [namespaces], verbs: [get]',
       'resources: [endpointslices], verbs: [list]',
     ])
+    const prefetching = (await render('--set', 'public.duringOutage=false,prefetch.enabled=true')).stdout
+    assert.doesNotMatch(prefetching, /resources: \[namespaces\]/)
     assert.deepEqual(
       (await render('--set', 'public.duringOutage=false')).stdout.match(/ClusterRole|resources: \[.*\]/g),
       ['resources: [endpointslices], verbs: [list]'],
