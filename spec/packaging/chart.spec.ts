@@ -170,13 +170,8 @@ describe('the Helm chart', { skip: 'missing' in helm && helm.missing }, () => {
       secrets.map(({ metadata }) => metadata.name),
       ['starling'],
     )
-    assert.deepEqual(stdout.match(/kind: Job|verbs: .*\]/g), [
-      'verbs: [list]',
-      'verbs: [get]',
-      'verbs: [create]',
-      'verbs: [list]',
-      'kind: Job',
-    ])
+    const rules = ['list', 'get', 'create', 'list'].map((verb) => `verbs: [${verb}]`)
+    assert.deepEqual(stdout.match(/kind: Job|verbs: .*\]/g), [...rules, 'kind: Job'])
     // A Job that deletes itself fails `helm --wait` during a slow rollout.
     assert.doesNotMatch(stdout, /ttlSecondsAfterFinished/)
   })
