@@ -181,8 +181,11 @@ export class FailedPulls implements FailureObserver {
     )
   }
 
+  /** A kept copy has the same name as the image, and the store may report an earlier pull after the failure. Neither ends it. */
   storeChanged(change: StoreChange): void {
-    if (change.type === 'image-put') this.#failures.delete(change.image.name)
+    if (change.type !== 'image-put' || change.image.kept) return
+    const { name, updatedMs = Infinity } = change.image
+    if (updatedMs >= (this.#failures.peek(name)?.atMs ?? 0)) this.#failures.delete(name)
   }
 
   /** The failing images of a registry, sorted. */

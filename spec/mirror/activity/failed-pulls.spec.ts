@@ -218,3 +218,17 @@ it('advises a declared outage only if the cluster holds the manifest that its re
   }
   assert.deepEqual([true, false].map(advisesOutage), [true, false])
 })
+
+it('only an image that a later pull has stored ends a failure', async () => {
+  for (const [image, isEnded] of [
+    [{ updatedMs: 1_000_000 }, true],
+    [{}, true],
+    [{ updatedMs: 999_999 }, false],
+    [{ updatedMs: 1_000_000, kept: {} }, false],
+  ] as const) {
+    const failures = failuresWith(down, true)
+    await failures.unresolved(name, declined())
+    failures.storeChanged({ type: 'image-put', image: { name: 'r.test/app:1', ...image } } as never)
+    assert.equal(failures.problems().length === 0, isEnded, JSON.stringify(image))
+  }
+})
