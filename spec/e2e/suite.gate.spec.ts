@@ -84,6 +84,7 @@ it('the suite stops the installer and cleans up after Ctrl-C, also after a secon
     case "$*" in
       *'config view'*) echo installing >>${log}; exec sleep 60 ;;
       *delete*) echo deleting >>${log}; until grep -q repeated ${log}; do sleep 0.1; [ -e ${log} ] || exit; done; echo deleted >>${log} ;;
+      *'get serviceaccount'*) echo '{"metadata": {}}' ;;
       *nodes*) echo '${JSON.stringify({ items: [node('a'), node('b')] })}' ;;
       *) echo '{"items": [], "clientVersion": {}, "serverVersion": {}}' ;;
     esac`
