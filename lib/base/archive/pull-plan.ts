@@ -38,7 +38,7 @@ export interface PullPlan {
   readonly embedded: ReadonlyMap<Digest, Uint8Array>
   /** The manifest or configuration that the plan needs next. */
   readonly unread?: { readonly kind: keyof KnownDocuments; readonly entry: ManifestEntry }
-  /** Why containerd rejects the build on this platform, whoever serves it. */
+  /** The reason that containerd cannot pull this image for the requested platform. The pull fails from a peer and from the registry. */
   readonly problem?: string
   /** The selected image's platform. Undefined if it declares none, or while it is unread. */
   readonly platform?: Platform | undefined

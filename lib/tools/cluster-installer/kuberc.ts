@@ -1,6 +1,7 @@
 // A kuberc can set a default for any option of any kubectl command, such as a prompt before each deletion, a dry run or timestamps
 // in logs. Those defaults are meant for a terminal, and would change the effect or the output of the plugin's commands.
-// So the file is turned off. If it has further settings, such as an allowlist of credential plugins, kubectl gets a copy with only those.
+// The plugin therefore runs kubectl with the user's kuberc disabled. A kuberc can also hold settings that must still apply, such as an
+// allowlist of credential plugins. In that case, the plugin passes kubectl a temporary copy without the defaults and aliases.
 
 import { mkdtempDisposable, readFile, writeFile } from 'node:fs/promises'
 import { homedir, tmpdir } from 'node:os'

@@ -10,7 +10,7 @@ import { expectedWords, pluginCommands } from '../plugin-commands.ts'
 import { helpOf } from '../program.ts'
 import { requireKnownCommand } from '../usage-errors.ts'
 
-/** What the plugin changes about a command that it runs in a pod. */
+/** Extra help text, by command name. Each entry describes how `kubectl starling <command>` differs from `starling <command>`. */
 export const differences: Readonly<Record<string, string>> = {
   status:
     'It covers the cluster unless you pass `--node`, and fails if Starling is paused, or if a pod is missing, unready or outdated. `--wait` also waits for the rollout',
