@@ -69,11 +69,19 @@ const maxParts = 1000
 
 /** Lists each part of a pull once. The list ends at the first manifest that `read` cannot return. */
 export async function imageParts(digest: Digest, platform: Platform, read: ReadManifest) {
-  const { manifests, blobs, unread } = await readPlatformParts({ digest }, platform, (one) => read(one))
+  const parts = await readPlatformParts({ digest }, platform, (one) => read(one))
+  return listParts(parts, parts.unread)
+}
+
+/** Lists each part once. @param unread the manifest at which the walk has ended, which is listed last unless it is the root */
+export function listParts(
+  { manifests, blobs }: Pick<PlatformParts, 'manifests' | 'blobs'>,
+  unread: Digest | undefined,
+) {
   const parts = distinctParts([...manifests, ...blobs.slice(0, maxParts)])
   // The index identifies this manifest even though no node serves it.
   const absent =
-    unread && unread !== digest ? [{ digest: unread, kind: 'manifest', sizeBytes: null } as const] : []
+    unread && manifests.length > 0 ? [{ digest: unread, kind: 'manifest', sizeBytes: null } as const] : []
   return [...parts.map(({ digest, kind, sizeBytes }) => ({ digest, kind, sizeBytes })), ...absent]
 }
 

@@ -1,4 +1,4 @@
-import { distinctParts } from '../../base/archive/image-parts.ts'
+import { listParts } from '../../base/archive/image-parts.ts'
 import { type ImagePart, readPullPlan } from '../../base/archive/pull-plan.ts'
 import { isInCluster, isUsablyHeld } from '../../base/core/cluster.ts'
 import type { Digest } from '../../base/core/digest.ts'
@@ -9,8 +9,6 @@ import { enforcesRules } from '../routing/other-registries.ts'
 import type { PeerNetwork } from './peer-network-parts.ts'
 
 const maxHolders = 100
-/** This exceeds the layer limit of every runtime. */
-const maxBlobs = 1000
 
 export type ServingNetwork = Pick<
   PeerNetwork,
@@ -77,11 +75,8 @@ export async function servableBuild(
       return isRemote && catalog.hasLocal(place.registry, digest) ? manifests.read(place) : undefined
     },
   )
-  const isCut = plan.unread?.kind === 'manifests' && plan.manifests.length > 0
-  const parts = [
-    ...distinctParts([...plan.manifests, ...plan.blobs.slice(0, maxBlobs)]),
-    ...(isCut ? [{ kind: 'manifest', digest: plan.unread.entry.digest, sizeBytes: null } as const] : []),
-  ].map(({ kind, digest, sizeBytes }) => ({
+  const unread = plan.unread?.kind === 'manifests' ? plan.unread.entry.digest : undefined
+  const parts = listParts(plan, unread).map(({ kind, digest, sizeBytes }) => ({
     kind,
     digest,
     sizeBytes,
