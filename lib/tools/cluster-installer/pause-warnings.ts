@@ -1,7 +1,7 @@
 // Everything that would stop working during a pause.
 
 import { parse } from 'yaml'
-import { ignoreErrors, succeeds } from '../../base/core/errors.ts'
+import { ignoreErrors } from '../../base/core/errors.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import type { DaemonSetObject, PodObject, SecretObject } from './plan/objects.ts'
 import { isPodReady } from './plan/rollout.ts'
@@ -9,7 +9,7 @@ import { secretOf } from './plan/task-pods.ts'
 import type { ClusterTools } from './tools.ts'
 
 /** A pod that hangs must not delay its own removal for long. */
-const timeoutsMs = { probe: 5000, report: 15_000 } as const
+const reportTimeoutMs = 15_000
 const outageCodes = ['OUTAGE_DECLARED', 'REGISTRY_UNREACHABLE']
 const taintOption = '--startup-taint='
 
@@ -30,10 +30,7 @@ async function respondingPod(tools: ClusterTools): Promise<string | undefined> {
   const ready = (await tools.listNamed<PodObject>('pods', 'starling')).filter(
     (pod) => isPodReady(pod) && pod.metadata.deletionTimestamp === undefined,
   )
-  for (const { metadata } of ready.slice(0, 2)) {
-    const probe = ['logs', metadata.name, '--container=starling', '--tail=1']
-    if (await succeeds(tools.kubectl(probe, { timeoutMs: timeoutsMs.probe }))) return metadata.name
-  }
+  for (const { metadata } of ready.slice(0, 2)) if (await tools.responds(metadata.name)) return metadata.name
   return undefined
 }
 
@@ -43,7 +40,7 @@ async function pullWarnings(tools: ClusterTools): Promise<(string | false)[]> {
     name: Name,
     ...args: string[]
   ): Promise<Reports[Name] | undefined> {
-    const options = { timeoutMs: timeoutsMs.report, ignoresExitCode: true }
+    const options = { timeoutMs: reportTimeoutMs, ignoresExitCode: true }
     const text = pod && (await tools.starling(pod, [name, ...args, '--output=json'], options).catch(() => ''))
     return ignoreErrors(() => JSON.parse(text ?? '')) ?? undefined
   }

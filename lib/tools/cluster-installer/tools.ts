@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises'
-import { describeError, StarlingError } from '../../base/core/errors.ts'
+import { describeError, StarlingError, succeeds } from '../../base/core/errors.ts'
 import { type ClusterTarget, helmTargetOf } from './cluster-target.ts'
 import { ignoreKubercDefaults } from './kuberc.ts'
 import { type KubeObject, nameLabel } from './plan/objects.ts'
@@ -7,6 +7,7 @@ import { runTool, type ToolOptions } from './run-tool.ts'
 import { type RunningTool, type StreamOptions, startTool } from './start-tool.ts'
 
 const pollIntervalMs = 1000
+const probeTimeoutMs = 5000
 /** In debug mode, Helm prints the values, which can contain credentials. Colours would change the text that is parsed. */
 const plainHelmOutput = { HELM_DEBUG: 'false', HELM_COLOR: 'never' }
 
@@ -78,6 +79,12 @@ export class ClusterTools {
   /** Runs `starling` in a pod of the release. */
   starling(pod: string, args: readonly string[], options?: ToolOptions): Promise<string> {
     return this.kubectl(['exec', pod, '--container=starling', '--', 'starling', ...args], options)
+  }
+
+  /** Whether the kubelet of a Starling pod responds. The pod of a node that has just failed still counts as ready. Never rejects. */
+  responds(pod: string): Promise<boolean> {
+    const args = ['logs', pod, '--container=starling', '--tail=1']
+    return succeeds(this.kubectl(args, { timeoutMs: probeTimeoutMs }))
   }
 
   async list<T = KubeObject>(resources: string, ...args: readonly string[]): Promise<T[]> {

@@ -21,7 +21,6 @@ import type { RunningTool } from '../../cluster-installer/start-tool.ts'
 import { printable } from '../output.ts'
 import { createProgressLine } from '../progress.ts'
 import type { AgentPod } from './agent-pods.ts'
-import { responds } from './find-pod.ts'
 import { execArgs, note, type PluginSession } from './session.ts'
 import {
   messageSchema,
@@ -159,7 +158,7 @@ export async function callOnNodes<Name extends StepName>(
   const byNode = Map.groupBy(pods, ({ node }) => node)
   await forEachBounded(byNode, concurrentNodes, async ([node, [pod]]) => {
     try {
-      if (pod?.state === 'Running' && (pod.isReady || (await responds(session.tools, pod))))
+      if (pod?.state === 'Running' && (pod.isReady || (await session.tools.responds(pod.name))))
         return void results.set(node, await callStep(session, pod, name, request))
     } catch (error) {
       session.tools.throwIfInterrupted()

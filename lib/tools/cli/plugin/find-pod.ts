@@ -1,14 +1,13 @@
 // Finds a pod that can run a command, or explains why there is none.
 
 import { advice } from '../../../base/core/advice.ts'
-import { type ErrorCode, StarlingError, succeeds } from '../../../base/core/errors.ts'
+import { type ErrorCode, StarlingError } from '../../../base/core/errors.ts'
 import { type DaemonSetObject, type KubeObject, nameLabel } from '../../cluster-installer/plan/objects.ts'
 import { hasStoppedPods } from '../../cluster-installer/plan/paused.ts'
 import type { ClusterTools } from '../../cluster-installer/tools.ts'
 import { type AgentPod, agentPods, daemonSetsIn } from './agent-pods.ts'
 import { note, type PluginSession, query } from './session.ts'
 
-const probeTimeoutMs = 5000
 const maxCandidates = 5
 
 /**
@@ -27,10 +26,6 @@ export async function listObjects(
 export const listPods = async (tools: ClusterTools): Promise<AgentPod[]> =>
   agentPods(await listObjects(tools, 'pods', { showsStderr: true }))
 
-/** The pod of a node that has just failed still counts as ready, so its kubelet must also respond. */
-export const responds = (tools: ClusterTools, { name }: AgentPod): Promise<boolean> =>
-  succeeds(query(tools, ['logs', name, '--container=starling', '--tail=1'], { timeoutMs: probeTimeoutMs }))
-
 export const pauseMessage = (): string =>
   `Starling is paused, so nodes pull directly from their registries; to start it, run ${advice.plugin('resume')}`
 
@@ -43,7 +38,7 @@ export async function choosePod(
   const { tools } = session
   const candidates = pods.filter((pod) => pod.state === 'Running' && (node ?? pod.node) === pod.node)
   for (const pod of candidates.slice(0, maxCandidates)) {
-    if (await responds(tools, pod)) return pod
+    if (await tools.responds(pod.name)) return pod
     tools.throwIfInterrupted()
     note(session, `skipping the node ${pod.node}`)
   }
