@@ -136,7 +136,8 @@ it('has each tested pod try the other nodes, and never its own', async (t) => {
     return passed
   })
   await cluster.run(t, 'boot-config')
-  assert.deepEqual(tried, ['starling-a: b,c,d', 'starling-b: a,c,d', 'starling-c: a,b,d'])
+  // The pods are tested concurrently.
+  assert.deepEqual(tried.toSorted(), ['starling-a: b,c,d', 'starling-b: a,c,d', 'starling-c: a,b,d'])
 })
 
 it('warns of the wait for a connection unless every containerd limits it', async (t) => {
