@@ -19,7 +19,7 @@ export async function readPullRecord(
   imageId: string,
   { image, namespace }: { readonly image: string; readonly namespace: string },
 ): Promise<KubeletRecord> {
-  if (!dir) return { state: 'unreadable' }
+  if (!dir) return { state: 'unmounted' }
   try {
     // A kubelet that checks credentials creates this directory when it starts, so without it the mount has the wrong path.
     await access(join(dir, 'pulled'))

@@ -12,7 +12,8 @@ export interface PullQuery {
 }
 
 const obstacleSchema = object({
-  outcome: choice('fails', 'unknown'),
+  /** `unchecked` means that the installation's settings put the fact out of a rehearsal's reach. */
+  outcome: choice('fails', 'unknown', 'unchecked'),
   code: text,
   reason: text,
   fix: text,
@@ -51,8 +52,8 @@ export type BlobRead = TypeOf<typeof blobReadSchema>
 const credentialSchema = object({ name: text, uid: text })
 
 const kubeletRecordSchema = object({
-  /** `unreadable` also covers a pod that does not mount the records. With `none`, the kubelet has not pulled the image. */
-  state: choice('unreadable', 'none', 'pulled'),
+  /** With `unmounted`, the chart value `kubeletDir` is not set. With `none`, the kubelet has not pulled the image. */
+  state: choice('unmounted', 'unreadable', 'none', 'pulled'),
   isForAnyPod: optional(flag),
   /** Those of the pod's namespace. */
   secrets: optional(list(credentialSchema)),

@@ -13,7 +13,7 @@ it("reads a kubelet's record under the pod's spelling, without hashes and other 
   const write = (id: string, text: string) =>
     writeFile(join(folder.path, 'pulled', `sha256-${hash('sha256', id)}`), text)
   assert.deepEqual(await readPullRecord(undefined, 'sha256:1', { image: 'app', namespace: 'shop' }), {
-    state: 'unreadable',
+    state: 'unmounted',
   })
   assert.deepEqual(await read('app'), { state: 'unreadable' })
   await mkdir(join(folder.path, 'pulled'))

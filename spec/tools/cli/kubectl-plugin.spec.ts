@@ -159,6 +159,14 @@ describe('the kubectl plugin', () => {
     ])
   })
 
+  it('names the pods that need their registry to restart, and still succeeds', async (test) => {
+    const { plugin, setPods } = await withPod(test, 'true')
+    await setPods(['a', 'b'], [], { imagePullPolicy: 'Always' })
+    const { code, stderr } = await plugin('status')
+    assert.match(stderr, /Always .*: a, b; see kubectl starling rehearse$/m)
+    assert.equal(code, 0)
+  })
+
   it('reports a pause', async (test) => {
     const { plugin, setPods } = await withPod(test, 'true')
     await setPods([], [], { isPaused: true })

@@ -1,5 +1,7 @@
 // The state of Starling's pods, as Kubernetes reports it.
 
+import { advice } from '../../../base/core/advice.ts'
+import { someOf } from '../../../base/core/some-of.ts'
 import type { DaemonSetObject, KubeObject, PodObject } from '../../cluster-installer/plan/objects.ts'
 import { isPodReady, nodeOf } from '../../cluster-installer/plan/rollout.ts'
 
@@ -42,6 +44,12 @@ export function agentPods(objects: readonly KubeObject[]): AgentPod[] {
     .sort((a, b) => Number(b.isReady) - Number(a.isReady) || created(b).localeCompare(created(a)))
 }
 
+/** Such a pod needs its registry, because its node has no mirror while it starts. An admission rule can override the chart's policy. */
+export const alwaysPulls = ({ object: { spec } }: AgentPod): boolean =>
+  [...(spec.initContainers ?? []), ...spec.containers].some(
+    ({ imagePullPolicy }) => imagePullPolicy === 'Always',
+  )
+
 export const daemonSetsIn = (objects: readonly KubeObject[]): DaemonSetObject[] =>
   objects.filter((object): object is DaemonSetObject => object.kind === 'DaemonSet')
 
@@ -72,11 +80,17 @@ export function rolloutReport(
   const desired = daemonSet.status?.desiredNumberScheduled ?? 0
   const good = Math.min(desired, pods.length - problems.length)
   const missing = [...existing.difference(new Set(pods.map(({ node }) => node)))]
+  const pulling = pods.filter(alwaysPulls)
   return {
     lines: [
       `pods: ${good} of ${desired} ready and current`,
       ...problems,
       ...(missing.length > 0 ? [`  nodes without a pod: ${missing.join(' ')}`] : []),
+      ...(pulling.length > 0
+        ? [
+            `  pods with the pull policy Always may not restart in an outage: ${someOf(pulling.map(({ node }) => node))}; see ${advice.plugin('rehearse')}`,
+          ]
+        : []),
     ],
     isComplete: good === desired,
   }

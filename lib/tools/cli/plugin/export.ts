@@ -6,7 +6,7 @@ import { pipeline } from 'node:stream/promises'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { saveArchive } from '../../../images/export/save-archive.ts'
 import type { NodeObject } from '../../cluster-installer/plan/distribution.ts'
-import type { AgentPod } from './agent-pods.ts'
+import { type AgentPod, alwaysPulls } from './agent-pods.ts'
 import { takeOptions } from './command-line.ts'
 import { type PodCommand, podFor, requireSuccess, startInPod } from './pod-command.ts'
 import { query } from './session.ts'
@@ -79,9 +79,8 @@ async function* download(call: PodCommand, pod: AgentPod, list: Buffer | undefin
 }
 
 /** Names the reasons why the archive alone would not start Starling on every new node. */
-async function warnAboutStartup({ tools, context, words }: PodCommand, { object }: AgentPod): Promise<void> {
-  const { initContainers = [], containers } = object.spec
-  if ([...initContainers, ...containers].some(({ imagePullPolicy }) => imagePullPolicy === 'Always'))
+async function warnAboutStartup({ tools, context, words }: PodCommand, pod: AgentPod): Promise<void> {
+  if (alwaysPulls(pod))
     context.note(
       "warning: Starling's pod has imagePullPolicy Always, so a new node needs the registry despite any archive; use IfNotPresent",
     )

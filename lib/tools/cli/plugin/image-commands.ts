@@ -92,7 +92,7 @@ export function addImageCommands(
   addCommand(
     program,
     'rehearse',
-    'List the workloads that would not start if their registries failed now. Changes nothing. Exits with 1 unless every workload is known to start.',
+    'List the workloads that would not start if their registries failed now. Changes nothing. Exits with 1 if a workload would fail, and otherwise with 3 if a result is unknown.',
   )
     .option('--workload-namespace <name>', 'test only this namespace; repeatable (default: all)', append)
     .option('--registry <host>', 'assume that only this registry fails; repeatable', append)

@@ -7,7 +7,10 @@ import type {
   RehearsedPull,
 } from '../../../../lib/base/core/rehearsal.ts'
 import type { RehearsalReport } from '../../../../lib/tools/cli/plugin/rehearse/plan/report.ts'
-import type { RehearsedCluster } from '../../../../lib/tools/cli/plugin/rehearse/rehearsal.ts'
+import {
+  exitCodeOfReport,
+  type RehearsedCluster,
+} from '../../../../lib/tools/cli/plugin/rehearse/rehearsal.ts'
 import { rehearsalText } from '../../../../lib/tools/cli/plugin/rehearse/text.ts'
 import { nodesNamed, rehearseIn, workload } from './cluster.ts'
 
@@ -34,6 +37,8 @@ const policy = (name: string, ...allowlist: string[]) => ({
   kubeletPolicy: async () => ({ name, allowlist }),
 })
 const hidden = async () => undefined
+const preloaded = { record: { state: 'none' } } as const
+const starling = (placement = {}) => workload('starling', 'IfNotPresent', { isStarling: true, placement })
 
 describe('an image on a node whose pull would fail', () => {
   for (const [situation, record, facts, expected] of [
@@ -93,6 +98,14 @@ describe('an image on a node whose pull would fail', () => {
     ],
     ['has an unreadable record', { state: 'unreadable' }, {}, 'unknown kubelet-records'],
     ['has an unreadable record, without checks', { state: 'unreadable' }, policy('NeverVerify'), 'starts'],
+    ['has no mounted record', { state: 'unmounted' }, {}, 'unchecked kubelet-records'],
+    ['has no mounted record, without checks', { state: 'unmounted' }, policy('NeverVerify'), 'starts'],
+    [
+      'has no mounted record, and hidden settings',
+      { state: 'unmounted' },
+      { kubeletPolicy: hidden },
+      'unchecked kubelet-records',
+    ],
     [
       'has a kubelet with hidden settings',
       { state: 'none' },
@@ -173,20 +186,88 @@ describe('a rehearsal', () => {
   it('passes no workload on a node that has not responded, and prints that node once', async () => {
     const report = await rehearseIn({
       nodes: nodesNamed('good', 'old', 'bare'),
-      workloads: [workload('a', 'IfNotPresent'), workload('b', 'IfNotPresent'), workload('c')],
+      workloads: [workload('a', 'IfNotPresent'), workload('b', 'IfNotPresent'), workload('c'), starling()],
       async query(node, pulls) {
         if (node === 'old') throw new Error('another version')
-        return node === 'bare' ? undefined : { reports: pulls.map(() => ({})), hasBootEntry: false }
+        return node === 'bare' ? undefined : { reports: pulls.map(() => preloaded), hasBootEntry: false }
       },
     })
-    assert.deepEqual(resultsOf(report).slice(1), [
+    assert.deepEqual(resultsOf(report).slice(1, 3), [
       'unknown node-unavailable@old node-unavailable@bare',
       'fails no-mirror@bare node-unavailable@old',
     ])
     const text = rehearsalText(report)
     assert.equal(text.split('another version').length, 2)
-    assert.match(text, /^shop\/deployment\/c +fails +bare /m)
-    assert.match(text, /^3 workloads on 3 nodes: 0 would start, 1 would fail, 2 unknown$/m)
+    assert.match(text, /^bare: .*\n {2}would fail: shop\/deployment\/c$/m)
+    assert.match(text, /^4 workloads on 3 nodes: 0 would start, 1 would fail, 3 unknown$/m)
+  })
+
+  it('reports a node without a mirror once, and keeps the rows for the other findings', async () => {
+    const bypassed = { obstacle: { ...refused.obstacle, code: 'bypassed', reason: 'it is bypassed' } }
+    const report = await rehearseIn({
+      nodes: nodesNamed('good', 'bypassed', 'excluded'),
+      workloads: [
+        workload('web'),
+        workload('cached', 'IfNotPresent'),
+        workload('private'),
+        workload('bound', 'Always', { placement: { nodeName: 'excluded' } }),
+        starling({ nodeName: 'good' }),
+      ],
+      async query(node, pulls) {
+        if (node === 'excluded') return undefined
+        const reports = pulls.map(({ image }) => ({
+          ...preloaded,
+          ...(node === 'bypassed' ? bypassed : image.includes('private') && refused),
+        }))
+        return { reports, hasBootEntry: false }
+      },
+    })
+    assert.deepEqual(resultsOf(report), [
+      'fails bypassed@bypassed excluded@excluded',
+      'unchecked excluded@excluded',
+      'fails bypassed@bypassed excluded@excluded private@good',
+      'fails excluded@excluded',
+      'starts',
+    ])
+    const text = rehearsalText(report)
+    assert.deepEqual(text.match(/^shop\S+ +\S+ +\S+/gm)?.[0]?.split(/ +/), [
+      'shop/deployment/private',
+      'fails',
+      'good',
+    ])
+    assert.deepEqual(text.match(/^(?:shop|bypassed:|excluded:)/gm), ['shop', 'bypassed:', 'excluded:'])
+    assert.match(text, /^ {2}would fail: \S+web,\S+private,\S+bound\n {2}not checked: \S+cached$/m)
+    assert.match(
+      text,
+      /^5 workloads on 3 nodes: 1 would start, 3 would fail, 0 unknown, 1 not checked\n.*bypassed,excluded: 3 would start, 1 would fail, 0 unknown\n$/m,
+    )
+  })
+
+  it("does not promise Starling's own pod without the kubelet's records, but exits with 0", async () => {
+    const report = await rehearseIn({
+      nodes: nodesNamed('one', 'two'),
+      workloads: [starling(), workload('web')],
+      query: responding(() => ({ record: { state: 'unmounted' } })),
+    })
+    assert.deepEqual(resultsOf(report), ['unchecked kubelet-records@one,two', 'starts'])
+    assert.match(
+      rehearsalText(report),
+      /^one,two: .*\n {2}not checked: \S+starling\n.*kubeletDir=.*\n\n2 workloads on 2 nodes: 1 would start, 0 would fail, 0 unknown, 1 not checked\n$/,
+    )
+    assert.equal(exitCodeOfReport(report), 0)
+  })
+
+  it('exits with 1 only for a failure, and with 3 for an unknown result, even beside an unchecked one', async () => {
+    const exitCodeWith = async (other: RehearsedPull) =>
+      exitCodeOfReport(
+        await rehearseIn({
+          nodes: nodesNamed('one', 'other'),
+          workloads: [starling()],
+          query: responding((_, node) => (node === 'one' ? { record: { state: 'unmounted' } } : other)),
+        }),
+      )
+    assert.equal(await exitCodeWith({}), 1)
+    assert.equal(await exitCodeWith({ record: { state: 'unreadable' } }), 3)
   })
 
   it('sends a node only the selected images of the workloads that it may run', async () => {

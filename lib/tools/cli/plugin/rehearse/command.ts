@@ -14,7 +14,7 @@ import type { PluginSession } from '../session.ts'
 import { type ApiReader, openApiReader } from './api-reader.ts'
 import type { ListedNode, ListedObject } from './plan/objects.ts'
 import { findWorkloads, listedResources, type RehearsedWorkload } from './plan/workloads.ts'
-import { type RehearsedCluster, rehearse } from './rehearsal.ts'
+import { exitCodeOfReport, type RehearsedCluster, rehearse } from './rehearsal.ts'
 import { rehearsalText } from './text.ts'
 
 /** Without a terminal, a line of progress appears at most this often. */
@@ -30,7 +30,7 @@ export interface RehearseOptions {
   readonly output: OutputFormat
 }
 
-/** Sets the exit code 1 unless every workload is known to start. @throws StarlingError NOT_FOUND, OPS_UNAVAILABLE, INSTALL_FAILED */
+/** Sets the exit code of `exitCodeOfReport`. @throws StarlingError NOT_FOUND, OPS_UNAVAILABLE, INSTALL_FAILED */
 export async function rehearseOutage(session: PluginSession, options: RehearseOptions): Promise<void> {
   const { tools, context } = session
   const daemonSet = await requireDaemonSet(tools)
@@ -62,7 +62,7 @@ export async function rehearseOutage(session: PluginSession, options: RehearseOp
       hint: 'specify a registry as in the names of its images, with any port',
     })
   print(context, options.output, report, rehearsalText)
-  if (report.fails + report.unknown > 0) context.setExitCode(1)
+  context.setExitCode(exitCodeOfReport(report))
 }
 
 /** A partial list would pass the workloads that it lacks, so each refusal ends the command. */

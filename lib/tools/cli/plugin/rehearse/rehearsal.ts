@@ -11,10 +11,17 @@ import type {
   RehearsedPull,
   StartObstacle,
 } from '../../../../base/core/rehearsal.ts'
+import { exitCodes } from '../../context.ts'
 import { eligibilityOf } from './plan/eligibility.ts'
 import type { ClusterLookups } from './plan/kubelet.ts'
 import type { ListedNode } from './plan/objects.ts'
-import { type RehearsalReport, reportOf, type StartFinding, unrehearsedCode } from './plan/report.ts'
+import {
+  podlessCodes,
+  type RehearsalReport,
+  reportOf,
+  type StartFinding,
+  unrehearsedCode,
+} from './plan/report.ts'
 import { type HasSecret, judgeStart, queriesOf, type RehearsedNode } from './plan/verdict.ts'
 import { type RehearsedWorkload, titleOf } from './plan/workloads.ts'
 import { readData } from './read-data.ts'
@@ -58,12 +65,14 @@ export async function rehearse(
   const { registries, readsData } = options
   const isAffected = ({ image }: { image: string }) =>
     registries?.includes(tryParseReference(image)?.registry ?? '') ?? true
+  const nodesOf = (workload: RehearsedWorkload) =>
+    cluster.nodes.filter(eligibilityOf(workload)).map(({ metadata }) => metadata.name)
   const eligible = new Map<RehearsedWorkload, string[]>()
   const byNode = new Map<string, RehearsedWorkload[]>()
   for (const listed of cluster.workloads) {
     const workload = { ...listed, images: listed.images.filter(isAffected) }
     if (workload.images.length === 0) continue
-    const nodes = cluster.nodes.filter(eligibilityOf(workload)).map(({ metadata }) => metadata.name)
+    const nodes = nodesOf(workload)
     if (nodes.length > 0 || !options.selectsNodes) eligible.set(workload, nodes)
     for (const node of nodes) byNode.getOrInsert(node, []).push(workload)
   }
@@ -93,16 +102,26 @@ export async function rehearse(
       )
     : undefined
 
+  const starling = cluster.workloads.find(({ isStarling }) => isStarling)
+  const included = new Set(starling && nodesOf(starling))
   const findings: StartFinding[][] = []
   await forEachBounded(byNode, concurrentNodes, async ([node, workloads]) => {
     const response = responses.get(node)
-    if (response === undefined || response instanceof Error)
-      return void findings.push(unrehearsed(node, workloads, response))
+    if (response === undefined)
+      return void findings.push(unrehearsed(node, workloads, obstaclesWithoutPod(!included.has(node))))
+    if (response instanceof Error)
+      return void findings.push(unrehearsed(node, workloads, obstaclesAfter(response, node)))
     const reports = data ? response.reports.map(data.apply) : response.reports
     const keys = [...pullsOf(workloads).keys()]
     findings.push(await judgeNode(node, workloads, { ...response, reports }, keys, cluster))
   })
   return { ...reportOf(eligible, findings.flat()), ...(data && { data: data.summary }) }
+}
+
+/** An unchecked workload does not fail the run, because the default settings leave Starling's own pod unchecked. */
+export function exitCodeOfReport({ fails, unknown }: RehearsalReport): number {
+  if (fails > 0) return exitCodes.failed
+  return unknown > 0 ? exitCodes.noNode : exitCodes.ok
 }
 
 /** @param keys those of the node's queries */
@@ -151,27 +170,42 @@ const blockedBy = (workload: RehearsedWorkload): StartObstacle => ({
   fix: 'fix that workload, or scale it down in an outage',
 })
 
-/** @param error undefined if the node has no pod of Starling */
+/** Without a mirror, only a pod that always pulls is known to fail, because the node may have the other images. */
 function unrehearsed(
   node: string,
   workloads: readonly RehearsedWorkload[],
-  error: Error | undefined,
+  obstacles: { readonly always: StartObstacle; readonly others: StartObstacle },
 ): StartFinding[] {
-  const unknown: StartObstacle = {
-    outcome: 'unknown',
-    code: unrehearsedCode,
-    // Without the node's name, the nodes with one cause share one problem.
-    reason:
-      error === undefined
-        ? 'the node has no pod of Starling'
-        : describeError(error).replace(` on ${node} `, ' '),
-    fix: `see ${advice.plugin('status')}`,
-  }
-  const noMirror: StartObstacle = { ...unknown, outcome: 'fails', code: 'no-mirror' }
   return workloads.flatMap((workload) =>
     workload.images.map(({ image, pullPolicy }) => {
-      const obstacle = error === undefined && pullPolicy === 'Always' ? noMirror : unknown
+      const obstacle = pullPolicy === 'Always' ? obstacles.always : obstacles.others
       return { workload, image, node, obstacle }
     }),
   )
+}
+
+const unavailable = (reason: string): StartObstacle => ({
+  outcome: 'unknown',
+  code: unrehearsedCode,
+  reason,
+  fix: `see ${advice.plugin('status')}`,
+})
+
+function obstaclesAfter(error: Error, node: string) {
+  // Without the node's name, the nodes with one cause share one problem.
+  const obstacle = unavailable(describeError(error).replace(` on ${node} `, ' '))
+  return { always: obstacle, others: obstacle }
+}
+
+function obstaclesWithoutPod(isExcluded: boolean) {
+  const others: StartObstacle = isExcluded
+    ? {
+        outcome: 'unchecked',
+        code: podlessCodes.excluded,
+        reason: 'the node is excluded from Starling, so it pulls directly from the registries',
+        fix: 'run Starling there, or keep these workloads off the node; to rehearse without it, use --selector',
+      }
+    : unavailable('the node has no pod of Starling')
+  const code = isExcluded ? podlessCodes.excluded : podlessCodes.missing
+  return { always: { ...others, outcome: 'fails', code } as const, others }
 }

@@ -50,20 +50,28 @@ export async function cacheUse(
   if (recorded.some(({ uid }, index) => uid === uids[index])) return 'starts'
 
   const policy = await lookups.kubeletPolicy(node)
+  if (policy?.name === 'NeverVerify') return 'starts'
+  if (policy?.name === 'NeverVerifyAllowlistedImages' && isListed(policy.allowlist, repository))
+    return 'starts'
+  if (record.state === 'unmounted')
+    return {
+      outcome: 'unchecked',
+      code: 'kubelet-records',
+      reason:
+        "the kubelet may check credentials before it reuses an image, and Starling's pod does not mount its records",
+      fix: `to include these checks, run ${advice.plugin('install --set kubeletDir=/var/lib/kubelet')}`,
+    }
   if (policy === undefined)
     return unknown(
       'kubelet-settings',
       "the node has the image, but the kubelet's credential checks cannot be read",
       'rehearse with the permission to get nodes/proxy',
     )
-  if (policy.name === 'NeverVerify') return 'starts'
-  if (policy.name === 'NeverVerifyAllowlistedImages' && isListed(policy.allowlist, repository))
-    return 'starts'
   if (record.state === 'unreadable')
     return unknown(
       'kubelet-records',
       "the node has the image, but the kubelet checks credentials, and Starling's pod cannot read its records",
-      `specify the kubelet's root directory, as in ${advice.plugin('install --set kubeletDir=/var/lib/kubelet')}`,
+      "set the chart value kubeletDir to the kubelet's root directory",
     )
   if (record.state === 'none')
     return policy.name === 'NeverVerifyPreloadedImages'

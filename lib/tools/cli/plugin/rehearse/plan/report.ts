@@ -22,10 +22,10 @@ export interface WorkloadResult extends Pick<RehearsedWorkload, 'namespace' | 'k
   })[]
 }
 
-export interface RehearsalReport {
-  readonly starts: number
-  readonly fails: number
-  readonly unknown: number
+/** The number of workloads with each outcome. */
+export type OutcomeCounts = Readonly<Record<'starts' | StartObstacle['outcome'], number>>
+
+export interface RehearsalReport extends OutcomeCounts {
   readonly nodes: number
   readonly workloads: readonly WorkloadResult[]
   /** Only with `--read-data`. */
@@ -39,6 +39,22 @@ export interface RehearsalReport {
 /** The code of a node that has not been rehearsed. */
 export const unrehearsedCode = 'node-unavailable'
 
+/** The codes of a node on which Starling does not run: its pod is missing, or its DaemonSet excludes the node. */
+export const podlessCodes = { missing: 'no-mirror', excluded: 'excluded' } as const
+
+/** The worst comes first. */
+export const obstacleOutcomes = ['fails', 'unknown', 'unchecked'] as const
+
+export function countOutcomes(outcomes: readonly WorkloadResult['outcome'][]): OutcomeCounts {
+  const count = (wanted: string) => outcomes.filter((outcome) => outcome === wanted).length
+  return {
+    starts: count('starts'),
+    fails: count('fails'),
+    unknown: count('unknown'),
+    unchecked: count('unchecked'),
+  }
+}
+
 /** @param eligible the nodes of each workload */
 export function reportOf(
   eligible: ReadonlyMap<RehearsedWorkload, readonly string[]>,
@@ -49,7 +65,7 @@ export function reportOf(
     const groups = Map.groupBy(
       byWorkload.get(workload) ?? [],
       ({ image, obstacle: { outcome, code, reason, fix } }) =>
-        JSON.stringify([outcome, image, code, reason, fix]),
+        JSON.stringify([obstacleOutcomes.indexOf(outcome), image, code, reason, fix]),
     )
     const problems = [...groups]
       .sort(([a], [b]) => a.localeCompare(b))
@@ -68,8 +84,6 @@ export function reportOf(
       problems,
     }
   })
-  const count = (outcome: WorkloadResult['outcome']) =>
-    workloads.filter((one) => one.outcome === outcome).length
   const nodes = new Set([...eligible.values()].flat()).size
-  return { starts: count('starts'), fails: count('fails'), unknown: count('unknown'), nodes, workloads }
+  return { ...countOutcomes(workloads.map(({ outcome }) => outcome)), nodes, workloads }
 }
