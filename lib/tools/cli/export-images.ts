@@ -73,7 +73,7 @@ export async function exportImages(
     await pipeline(archive, process.stdout, { end: false })
     return await attached?.acknowledged()
   }
-  const reason = new StarlingError('USAGE', 'the export was interrupted')
+  const reason = () => new StarlingError('USAGE', 'the export was interrupted')
   await interruptible(reason, (signal) => showWaiting('exporting', saveArchive(output, archive, signal)))
   context.write(`Saved ${output}\n`)
 }

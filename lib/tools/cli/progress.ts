@@ -17,18 +17,34 @@ export function progressText(
   ].join(', ')
 }
 
-/** Creates a progress line that updates in place. It prints nothing unless standard error is a terminal. */
-export function createProgressLine(what: string, terminal = canRewrite(process.stderr)) {
+/**
+ * Creates a line on standard error that updates in place. `end` erases it.
+ * @param log takes the terminal's place if there is none, and receives at most one line in each interval
+ */
+export function createProgressLine(log?: { note(line: string): void; readonly intervalMs: number }) {
+  let shown = ''
+  let notedMs = performance.now()
+  function show(line: string): void {
+    if (line === shown) return
+    shown = line
+    if (canRewrite(process.stderr)) return void process.stderr.write(`\r\u001b[K${line}`)
+    if (log === undefined || line === '' || performance.now() - notedMs < log.intervalMs) return
+    notedMs = performance.now()
+    log.note(line)
+  }
+  return { show, end: () => show('') }
+}
+
+/** Creates the progress line of an archive. It prints nothing unless standard error is a terminal. */
+export function createImportProgress(what: string) {
   const startedMs = performance.now()
+  const line = createProgressLine()
   return {
     show(progress: ImportProgress): void {
-      if (!terminal) return
       const rate = progress.readBytes / Math.max(0.001, (performance.now() - startedMs) / 1000)
-      process.stderr.write(`\r\u001b[K${what}: ${progressText(progress, rate)}`)
+      line.show(`${what}: ${progressText(progress, rate)}`)
     },
-    end(): void {
-      if (terminal) process.stderr.write('\r\u001b[K')
-    },
+    end: line.end,
   }
 }
 

@@ -11,6 +11,17 @@ const probeTimeoutMs = 5000
 /** In debug mode, Helm prints the values, which can contain credentials. Colours would change the text that is parsed. */
 const plainHelmOutput = { HELM_DEBUG: 'false', HELM_COLOR: 'never' }
 
+/** The arguments with which kubectl runs `starling` in a pod. */
+export const execArgs = (pod: string, words: readonly string[], ...options: readonly string[]): string[] => [
+  'exec',
+  ...options,
+  pod,
+  '--container=starling',
+  '--',
+  'starling',
+  ...words,
+]
+
 /** Kubectl and Helm, for one cluster and namespace. Every method can throw as `runTool` does. */
 export class ClusterTools {
   readonly namespace: string
@@ -78,7 +89,7 @@ export class ClusterTools {
 
   /** Runs `starling` in a pod of the release. */
   starling(pod: string, args: readonly string[], options?: ToolOptions): Promise<string> {
-    return this.kubectl(['exec', pod, '--container=starling', '--', 'starling', ...args], options)
+    return this.kubectl(execArgs(pod, args), options)
   }
 
   /** Whether the kubelet of a Starling pod responds. The pod of a node that has just failed still counts as ready. Never rejects. */

@@ -8,7 +8,7 @@ import type { ImportFileJob } from '../../../images/import/import-file.ts'
 import { type CliContext, defaultConfigFile, examples, exitCodes } from '../context.ts'
 import { interruptible } from '../interrupt.ts'
 import { formatTable, type OutputFormat, outputOption, print, printable } from '../output.ts'
-import { createProgressLine } from '../progress.ts'
+import { createImportProgress } from '../progress.ts'
 
 interface Options {
   readonly config: string
@@ -63,7 +63,7 @@ async function importFiles(files: readonly string[], options: Options, context: 
   const results: Imported[] = []
   await withImportLock(config.dataDir, { onWait }, async () => {
     for (const file of files) {
-      const line = createProgressLine(file === '-' ? standardInput : file)
+      const line = createImportProgress(file === '-' ? standardInput : file)
       try {
         // Archives for different platforms can share an image name, as in the images directory.
         const others = { older: results.flatMap(({ images }) => images), newer: [] }
@@ -118,7 +118,7 @@ async function importOne(
   }
   const { importLocally } = await import('../../../images/import/import-locally.ts')
   const source = file === '-' && { path: standardInput, stream: process.stdin }
-  const reason = new Interrupted('USAGE', 'the import was interrupted, and its data was discarded')
+  const reason = () => new Interrupted('USAGE', 'the import was interrupted, and its data was discarded')
   const result = await interruptible(reason, (signal) =>
     importLocally({ ...job, ...source, signal }, config, onProgress),
   )

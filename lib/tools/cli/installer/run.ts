@@ -6,8 +6,9 @@ import { connect } from '../../cluster-installer/connect.ts'
 import { findingLines, type InstallerSession } from '../../cluster-installer/session.ts'
 import { confirm } from '../confirm.ts'
 import type { CliContext } from '../context.ts'
+import { interruptible } from '../interrupt.ts'
 import { printable } from '../output.ts'
-import { canRewrite } from '../terminal.ts'
+import { createProgressLine } from '../progress.ts'
 
 export interface InstallerOptions {
   readonly namespace: string
@@ -17,7 +18,6 @@ export interface InstallerOptions {
   readonly usesHelm?: boolean
 }
 
-const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 const interruptedExitCode = 130
 
 /** Connects `work` to the cluster and the terminal. The first Ctrl-C lets it remove its temporary objects, and the second ends the process. */
@@ -35,13 +35,10 @@ export async function runInstaller(
     })
   // An option that Helm lacks must fail before any request.
   if (options.usesHelm !== false) helmTargetOf({ options: kubectlOptions, files: [] })
-  const controller = new AbortController()
-  const interrupt = () => controller.abort()
-  for (const signal of signals) process.once(signal, interrupt)
-  const progress = progressLine(context)
+  const { show: progress } = createProgressLine({ note: context.note, intervalMs: 0 })
   const warned = new Set<string>()
-  try {
-    const cluster = await connect(options.namespace, kubectlOptions, controller.signal)
+  const run = async (signal: AbortSignal): Promise<void> => {
+    const cluster = await connect(options.namespace, kubectlOptions, signal)
     context.write(`Context: ${printable(cluster.context)}\n`)
     const verify = async () => (options.usesHelm === false ? undefined : cluster.verify())
     await verify()
@@ -62,28 +59,20 @@ export async function runInstaller(
       },
       async confirm(question, { isRequired } = { isRequired: false }) {
         if (options.yes || !(process.stdin.isTTY || isRequired)) return
-        if (await confirm(question, controller.signal)) return verify()
+        if (await confirm(question, signal)) return verify()
         const fix = process.stdin.isTTY ? {} : { hint: 'to confirm without a terminal, add --yes' }
         throw new StarlingError('INSTALL_FAILED', 'cancelled; nothing was changed', fix)
       },
     })
-  } catch (error) {
-    progress('')
-    if (!controller.signal.aborted) throw error
-    context.note('starling: interrupted; run the same command to continue')
-    context.setExitCode(interruptedExitCode)
-  } finally {
-    for (const signal of signals) process.off(signal, interrupt)
   }
-}
-
-/** On a terminal, each line replaces the previous one, and an empty line erases it. */
-function progressLine(context: CliContext): (line: string) => void {
-  let shown = ''
-  return (line) => {
-    if (line === shown) return
-    shown = line
-    if (canRewrite(process.stderr)) process.stderr.write(`\r\u001b[K${line}`)
-    else if (line !== '') context.note(line)
-  }
+  await interruptible(
+    () => undefined,
+    (signal) =>
+      run(signal).catch((error: unknown) => {
+        progress('')
+        if (!signal.aborted) throw error
+        context.note('starling: interrupted; run the same command to continue')
+        context.setExitCode(interruptedExitCode)
+      }),
+  )
 }

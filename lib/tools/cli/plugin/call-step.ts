@@ -18,10 +18,11 @@ import { version } from '../../../base/system/version.ts'
 import { upTo, within } from '../../../base/system/within.ts'
 import { toolFailure } from '../../cluster-installer/run-tool.ts'
 import type { RunningTool } from '../../cluster-installer/start-tool.ts'
+import { execArgs } from '../../cluster-installer/tools.ts'
 import { printable } from '../output.ts'
-import { createProgressLine } from '../progress.ts'
+import { createImportProgress } from '../progress.ts'
 import type { AgentPod } from './agent-pods.ts'
-import { execArgs, note, type PluginSession } from './session.ts'
+import { note, type PluginSession } from './session.ts'
 import {
   messageSchema,
   resultSchemas,
@@ -62,7 +63,7 @@ export async function callStep<Name extends StepName>(
     (value) => send(JSON.stringify(value)),
     () => send(''),
   )
-  const line = createProgressLine(`${archive?.label ?? 'copying'} to ${printable(pod.node)}`)
+  const line = createImportProgress(`${archive?.label ?? 'copying'} to ${printable(pod.node)}`)
   using _ = { [Symbol.dispose]: line.end }
   for await (const text of linesOf(kubectl.output(idleTimeoutMsOf(name)), pod)) {
     const { note, progress, result, error } = checked(

@@ -1,7 +1,8 @@
 import type { RunningTool, StreamOptions } from '../../cluster-installer/start-tool.ts'
+import { execArgs } from '../../cluster-installer/tools.ts'
 import type { AgentPod } from './agent-pods.ts'
 import { choosePod, listPods } from './find-pod.ts'
-import { CommandFailed, execArgs, note, type PluginSession } from './session.ts'
+import { CommandFailed, note, type PluginSession } from './session.ts'
 
 /** A command of `starling` that the plugin runs in one pod. */
 export interface PodCommand extends PluginSession {

@@ -2,6 +2,7 @@ import { constants } from 'node:os'
 import { describeError, StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import type { ClusterTools } from '../../cluster-installer/tools.ts'
 import type { CliContext } from '../context.ts'
+import { interruptible } from '../interrupt.ts'
 import { printable } from '../output.ts'
 
 /** The cluster and the terminal of a command that works through Starling's pods. */
@@ -38,37 +39,20 @@ export function query(
   })
 }
 
-/** The arguments with which kubectl runs `starling` in a pod. */
-export const execArgs = (pod: string, words: readonly string[], ...options: readonly string[]): string[] => [
-  'exec',
-  ...options,
-  pod,
-  '--container=starling',
-  '--',
-  'starling',
-  ...words,
-]
-
-const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
-
-/** Runs a command, and sets a shell's exit code for a signal. The first Ctrl-C lets `work` clean up, and the second ends the process. */
-export async function untilInterrupted(
+/** Runs a command, and sets a shell's exit code for a signal. */
+export function untilInterrupted(
   context: CliContext,
   work: (signal: AbortSignal) => Promise<void>,
 ): Promise<void> {
-  const controller = new AbortController()
-  const interrupt = (name: NodeJS.Signals) =>
-    controller.abort(new CommandFailed(128 + constants.signals[name]))
-  for (const name of signals) process.once(name, interrupt)
-  try {
-    await work(controller.signal)
-  } catch (thrown) {
-    const error: unknown = controller.signal.reason ?? thrown
-    if (!(error instanceof CommandFailed)) throw error
-    context.setExitCode(error.exitCode)
-  } finally {
-    for (const name of signals) process.off(name, interrupt)
-  }
+  return interruptible(
+    (name) => new CommandFailed(128 + constants.signals[name]),
+    (signal) =>
+      work(signal).catch((thrown: unknown) => {
+        const error: unknown = signal.reason ?? thrown
+        if (!(error instanceof CommandFailed)) throw error
+        context.setExitCode(error.exitCode)
+      }),
+  )
 }
 
 /** Runs changes that belong together to their end, even after a repeated Ctrl-C or a closed terminal. */

@@ -6,7 +6,7 @@ import { canonicalRegistry } from '../../../../base/core/reference.ts'
 import { hasStoppedPods } from '../../../cluster-installer/plan/paused.ts'
 import type { ClusterTools } from '../../../cluster-installer/tools.ts'
 import { type OutputFormat, print } from '../../output.ts'
-import { canRewrite } from '../../terminal.ts'
+import { createProgressLine } from '../../progress.ts'
 import { type AgentPod, agentPods } from '../agent-pods.ts'
 import { callStep } from '../call-step.ts'
 import { listObjects, pauseMessage, requireDaemonSet } from '../find-pod.ts'
@@ -49,13 +49,13 @@ export async function rehearseOutage(session: PluginSession, options: RehearseOp
     ...(await lookupsOf(api, workloads, nodes)),
     ...stepsIn(session, agentPods(own)),
   }
-  const line = progressLine(session)
+  const line = createProgressLine({ note: context.note, intervalMs: progressIntervalMs })
   const report = await rehearse(cluster, {
     registries: options.registry?.map(canonicalRegistry),
     readsData: options.readData === true,
     selectsNodes: options.node !== undefined || options.selector !== undefined,
     signal: tools.signal,
-    progress: line.show,
+    progress: (what, done, total) => line.show(`rehearsing: ${done} of ${total} ${what}`),
   }).finally(line.end)
   if (report.workloads.length === 0)
     throw new StarlingError('NOT_FOUND', 'no workload matches the selected registries and nodes', {
@@ -163,22 +163,5 @@ function stepsIn(
       )
     },
     read: async (node, blobs) => (await callStep(session, podOn(node), 'read-blobs', { blobs })).reads,
-  }
-}
-
-function progressLine({ context }: PluginSession) {
-  const isTerminal = canRewrite(process.stderr)
-  let notedMs = performance.now()
-  return {
-    show(what: string, done: number, total: number): void {
-      const text = `rehearsing: ${done} of ${total} ${what}`
-      if (isTerminal) return void process.stderr.write(`\r\u001b[K${text}`)
-      if (performance.now() - notedMs < progressIntervalMs) return
-      notedMs = performance.now()
-      context.note(text)
-    },
-    end(): void {
-      if (isTerminal) process.stderr.write('\r\u001b[K')
-    },
   }
 }
