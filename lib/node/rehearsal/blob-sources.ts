@@ -3,10 +3,12 @@
 import { createHash } from 'node:crypto'
 import { listedLayerParameter, toCandidate } from '../../base/core/candidate.ts'
 import type { Digest } from '../../base/core/digest.ts'
+import type { CandidatePeer } from '../../base/core/lookup.ts'
 import { isReachable, type Member } from '../../base/core/peer.ts'
 import type { BlobRead, NeededBlob } from '../../base/core/rehearsal.ts'
 import { within } from '../../base/system/within.ts'
 import { readAnswerHead } from '../../mirror/registry/peers/answer-head.ts'
+import type { HttpHead } from '../../mirror/registry/peers/http-head.ts'
 import type { PeerClient } from '../../mirror/registry/peers/peer-client.ts'
 import { maxCandidates } from '../../mirror/routing/ranking/order-candidates.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
@@ -21,6 +23,8 @@ export type ProbedBlob = Omit<NeededBlob, 'isLocal'>
 
 /** `unresponsive` names the holders that have sent no response. */
 export type ProbeResult = 'local' | 'peer' | { readonly unresponsive: readonly string[] }
+
+type HolderResult = 'served' | 'refused' | 'unresponsive'
 
 export type SourceNetwork = Pick<PeerNetwork, 'catalog' | 'quarantine' | 'order' | 'store'> & {
   readonly membership: Pick<PeerNetwork['membership'], 'get' | 'self'>
@@ -40,7 +44,9 @@ export class BlobSources {
   readonly #options: BlobSourcesOptions
   readonly #found = new Map<string, Promise<ProbeResult>>()
   /** The result of the first request to each peer, so that an unresponsive one costs one timeout. */
-  readonly #responds = new Map<string, Promise<boolean>>()
+  readonly #firstProbes = new Map<string, Promise<HolderResult>>()
+  /** By the member's id, because a rehearsal sends thousands of requests to the same few peers. */
+  readonly #peers = new Map<string, CandidatePeer>()
 
   constructor(options: BlobSourcesOptions) {
     this.#options = options
@@ -48,11 +54,15 @@ export class BlobSources {
 
   /** Finds the blob in the store, or a holder that responds for it. */
   find(blob: ProbedBlob): Promise<ProbeResult> {
-    return this.#found.getOrInsertComputed(pathOf(blob), async () => {
+    return this.#found.getOrInsertComputed(pathOf(blob), async (path) => {
       if (this.#isLocal(blob)) return 'local'
       const unresponsive: string[] = []
       for (const holder of this.#holdersOf(blob)) {
-        const result = await this.#probe(holder, blob)
+        const { peerId } = holder.record
+        const first = this.#firstProbes.get(peerId)
+        const probe = first && (await first) === 'unresponsive' ? first : this.#probe(holder, blob, path)
+        if (first === undefined) this.#firstProbes.set(peerId, probe)
+        const result = await probe
         if (result === 'served') return 'peer'
         if (result === 'unresponsive') unresponsive.push(holder.record.name)
       }
@@ -87,45 +97,27 @@ export class BlobSources {
 
   #holdersOf({ registry, digest }: ProbedBlob): readonly Member[] {
     const { catalog, membership, quarantine, order } = this.#options.network
-    const holders = catalog
-      .findHolders(registry, digest as Digest, 4 * maxCandidates)
-      .peers.flatMap((peerId) => membership.get(peerId) ?? [])
-      .filter(({ record, state }) => isReachable(state) && record.registryPort !== 0)
-    return order(holders.filter(({ record }) => !quarantine.has(record.peerId))).slice(0, maxCandidates)
+    const isUsable = (member: Member | undefined): member is Member =>
+      member !== undefined &&
+      isReachable(member.state) &&
+      member.record.registryPort !== 0 &&
+      !quarantine.has(member.record.peerId)
+    const { peers } = catalog.findHolders(registry, digest as Digest, 4 * maxCandidates)
+    return order(peers.map((peerId) => membership.get(peerId)).filter(isUsable)).slice(0, maxCandidates)
   }
 
-  async #probe(holder: Member, blob: ProbedBlob): Promise<'served' | 'refused' | 'unresponsive'> {
-    const { peerId } = holder.record
-    const first = this.#responds.get(peerId)
-    if (first !== undefined && !(await first)) return 'unresponsive'
-    const result = this.#open(holder, blob).then((response) => {
-      if (response === undefined) return 'unresponsive'
-      response.body.end()
-      return response.isServed ? 'served' : 'refused'
-    })
-    this.#responds.getOrInsert(
-      peerId,
-      result.then((state) => state !== 'unresponsive'),
-    )
-    return result
+  async #probe(holder: Member, blob: ProbedBlob, path: string): Promise<HolderResult> {
+    const response = await this.#open(holder, 'HEAD', path)
+    if (!response.ok) return 'unresponsive'
+    response.body.end()
+    return isServed(response.head, blob) ? 'served' : 'refused'
   }
 
-  /** Sends HEAD, or GET for a range. Undefined if the holder does not respond. */
-  async #open(holder: Member, blob: ProbedBlob, range?: string) {
+  #open(holder: Member, method: 'HEAD' | 'GET', path: string, range?: string) {
     const { peers, signal } = this.#options
-    const ranged = range !== undefined
-    const response = await peers.open({
-      peer: toCandidate(holder).peer,
-      method: ranged ? 'GET' : 'HEAD',
-      path: pathOf(blob),
-      range: isManifest(blob) ? undefined : range,
-      timeoutMs: ranged ? readTimeoutMs : probeTimeoutMs,
-      signal,
-    })
-    if (!response.ok) return undefined
-    const { status, headers } = response.head
-    const asked = { ranged: ranged && !isManifest(blob), digest: blob.digest as Digest }
-    return { isServed: readAnswerHead(status, headers, asked).type === 'body', body: response.body }
+    const peer = this.#peers.getOrInsertComputed(holder.record.peerId, () => toCandidate(holder).peer)
+    const timeoutMs = method === 'GET' ? readTimeoutMs : probeTimeoutMs
+    return peers.open({ peer, method, path, range, timeoutMs, signal })
   }
 
   async *#readLocal({ digest }: ProbedBlob): AsyncGenerator<Uint8Array> {
@@ -149,10 +141,12 @@ export class BlobSources {
     for (let offset = 0; offset < blob.sizeBytes; offset += pieceBytes) {
       await this.#options.yieldToPulls()
       let restBytes = Math.min(pieceBytes, blob.sizeBytes - offset)
-      const response = await this.#open(holder, blob, `bytes=${offset}-${offset + restBytes - 1}`)
-      using _ = { [Symbol.dispose]: () => response?.body.end() }
+      const range = isManifest(blob) ? undefined : `bytes=${offset}-${offset + restBytes - 1}`
+      const response = await this.#open(holder, 'GET', pathOf(blob), range)
+      using _ = { [Symbol.dispose]: () => response.ok && response.body.end() }
+      const body = response.ok && isServed(response.head, blob, range) ? response.body : undefined
       while (restBytes > 0) {
-        const chunk = response?.isServed ? await within(readTimeoutMs, response.body.read()) : undefined
+        const chunk = body && (await within(readTimeoutMs, body.read()))
         if (chunk === undefined) throw new Error('the holder does not serve the blob')
         restBytes -= chunk.length
         yield chunk
@@ -163,6 +157,9 @@ export class BlobSources {
 }
 
 const isManifest = ({ kind }: ProbedBlob) => kind === 'index' || kind === 'manifest'
+
+const isServed = ({ status, headers }: HttpHead, { digest }: ProbedBlob, range?: string) =>
+  readAnswerHead(status, headers, { ranged: range !== undefined, digest: digest as Digest }).type === 'body'
 
 function pathOf(blob: ProbedBlob): string {
   const { registry, repository, digest, kind } = blob

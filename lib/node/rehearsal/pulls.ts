@@ -119,7 +119,7 @@ async function checkBuild(build: BlobName, listsBlobs: boolean, facts: Rehearsal
   const blobs: NeededBlob[] = []
   for (const { part, source } of found) {
     const isUnpacked = unpacked?.has(part.digest)
-    if ('digest' in source) blobs.push({ ...source, ...(isUnpacked && { isUnpacked }) })
+    if ('digest' in source) blobs.push(isUnpacked ? { ...source, isUnpacked } : source)
     else if (!isUnpacked) return unavailable(part, source)
   }
   if (obstacle?.code === 'unserved') return fails('missing-blob', obstacle.text, pullAgain)
@@ -133,18 +133,17 @@ async function sourceOf(
   facts: RehearsalFacts,
 ): Promise<NeededBlob | readonly string[]> {
   const { kind, digest } = part
-  // As in `findInOtherRegistries`, a holder serves only public content under a repository that does not exist.
-  const others = facts.registries.flatMap((registry) =>
-    registry === build.registry ? [] : { registry, repository: `sha256/${digestHex(digest)}` },
-  )
-  const unresponsive = new Set<string>()
-  for (const { registry, repository } of [build, ...others]) {
-    const place = { registry, repository, digest, kind, sizeBytes: part.sizeBytes ?? 0 }
-    const source = await facts.findSource(place)
-    if (typeof source === 'string') return { ...place, isLocal: source === 'local' }
-    for (const name of source.unresponsive) unresponsive.add(name)
+  const sizeBytes = part.sizeBytes ?? 0
+  const unresponsive: string[] = []
+  for (const registry of [build.registry, ...facts.registries.filter((one) => one !== build.registry)]) {
+    // As in `findInOtherRegistries`, a holder serves only public content under a repository that does not exist.
+    const repository = registry === build.registry ? build.repository : `sha256/${digestHex(digest)}`
+    const source = await facts.findSource({ registry, repository, digest, kind, sizeBytes })
+    if (typeof source === 'string')
+      return { registry, repository, digest, kind, sizeBytes, isLocal: source === 'local' }
+    unresponsive.push(...source.unresponsive)
   }
-  return [...unresponsive].sort()
+  return [...new Set(unresponsive)].sort()
 }
 
 const pullAgain = 'while the registry is up, pull the image on a node of this platform that lacks it'

@@ -78,14 +78,14 @@ export async function rehearse(
   }
 
   const responses = new Map<string, NodeResponse | undefined | Error>()
+  // A workload sends the same queries to each of its nodes.
+  const queries = new Map<RehearsedWorkload, (readonly [key: string, query: PullQuery])[]>()
+  const keyedQueriesOf = (workload: RehearsedWorkload) =>
+    workload.images
+      .flatMap(({ image }) => queriesOf(workload, image, cluster.hasSecret))
+      .map((query) => [keyOf(query), query] as const)
   const pullsOf = (workloads: readonly RehearsedWorkload[]) =>
-    new Map(
-      workloads
-        .flatMap((workload) =>
-          workload.images.flatMap(({ image }) => queriesOf(workload, image, cluster.hasSecret)),
-        )
-        .map((query) => [keyOf(query), query]),
-    )
+    new Map(workloads.flatMap((workload) => queries.getOrInsertComputed(workload, keyedQueriesOf)))
   await forEachBounded(byNode, concurrentNodes, async ([node, workloads]) => {
     const pulls = [...pullsOf(workloads).values()]
     responses.set(node, await cluster.query(node, pulls, readsData).catch((error: Error) => error))
