@@ -10,12 +10,20 @@ import type { ClusterTools } from './tools.ts'
 
 /** A pod that hangs must not delay its own removal for long. */
 const reportTimeoutMs = 15_000
-const outageCodes = ['OUTAGE_DECLARED', 'REGISTRY_UNREACHABLE']
 const taintOption = '--startup-taint='
+
+interface ReportedOutage {
+  registry?: string
+}
 
 /** These reports come from pods of any version. */
 interface Reports {
-  status: { nodes?: readonly { problems?: readonly { code: string; message: string }[] }[] }
+  status: {
+    upstreams?: readonly { registry: string; state: string }[]
+    nodes?: readonly {
+      problems?: readonly (ReportedOutage & { code: string; further?: readonly ReportedOutage[] })[]
+    }[]
+  }
   imports: { imports?: readonly { name: string }[] }
 }
 
@@ -45,15 +53,17 @@ async function pullWarnings(tools: ClusterTools): Promise<(string | false)[]> {
     return ignoreErrors(() => JSON.parse(text ?? '')) ?? undefined
   }
   const [status, imports] = await Promise.all([read('status', '--cluster'), read('imports')])
-  const outages = (status?.nodes ?? [])
+  // The problems' messages describe the pulls that Starling still serves, so they do not apply during a pause.
+  const declared = (status?.nodes ?? [])
     .flatMap(({ problems }) => problems ?? [])
-    .flatMap(({ code, message }) => (outageCodes.includes(code) ? message : []))
+    .flatMap((problem) => (problem.code === 'OUTAGE_DECLARED' ? [problem, ...(problem.further ?? [])] : []))
+  const down = (status?.upstreams ?? []).filter(({ state }) => state === 'down')
+  const failing = new Set([...down, ...declared].flatMap(({ registry }) => registry ?? []))
   const names = (imports?.imports ?? []).map(({ name }) => name)
   return [
     status === undefined && 'no pod reports on the registries; pulls will fail from any that is down',
-    ...[...new Set(outages)]
-      .slice(0, 5)
-      .map((message) => `pulls will fail while a registry is down: ${message}`),
+    failing.size > 0 &&
+      `while these registries are down, their pulls will fail, also of the images that peers hold: ${someOf([...failing], 20)}`,
     imports === undefined && 'no pod lists the imports; nodes without a copy will not get them',
     names.length > 0 && `nodes without a copy will not get the imports ${someOf(names, 20)}`,
   ]

@@ -35,16 +35,28 @@ for (const indentation of [0, 2, 4])
   }, async (t) => {
     const problems = [
       { code: 'DISK_LOW', message: 'unrelated' },
-      { message: '"down.test" fails', pods: [{ code: 'OTHER' }], code: 'REGISTRY_UNREACHABLE' },
+      { code: 'REGISTRY_UNREACHABLE', message: 'a pull needs an image that is listed as available offline' },
+      {
+        code: 'OUTAGE_DECLARED',
+        registry: 'declared.test',
+        further: [{ registry: 'down.test' }, { registry: 'second.test' }],
+      },
+    ]
+    const upstreams = [
+      { registry: 'down.test', state: 'down' },
+      { registry: 'proxied.test', state: 'containerd-only' },
     ]
     const { run } = await startPauseCluster(t, {
-      health: JSON.stringify({ nodes: [{ problems }, {}, { problems }] }, undefined, indentation),
+      health: JSON.stringify({ upstreams, nodes: [{ problems }, {}, { problems }] }, undefined, indentation),
       imports: JSON.stringify({ imports: [{ name: 'app:1' }, { name: 'app:2' }] }, undefined, indentation),
       config:
         'blockedRegistries:\n- blocked.test\nbootstrap:\n- unrelated\nretainLayers: true\ntransfer:\n  lazyPulls: true\n',
     })
     const { stderr } = await run('pause --dry-run')
-    assert.match(stderr, /^.*: "down\.test" fails\n.* app:1, app:2\n.*: blocked\.test\n.*\n.*\n$/)
+    assert.match(
+      stderr,
+      /^.*also of the images that peers hold: down\.test, declared\.test, second\.test\n.* app:1, app:2\n.*: blocked\.test\n.*\n.*\n$/,
+    )
   })
 
 it('pause warns that a missing or incomplete report shows nothing', {
