@@ -6,6 +6,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { describe, it } from 'node:test'
 import { version } from '../../lib/base/system/version.ts'
 import { fakeDigest } from '../support/fake-cluster.ts'
+import { render } from '../tools/guards/fake-helm.ts'
 import { agentWith, objectOf } from '../tools/guards/fake-objects.ts'
 import { scratchDir } from '../tools/guards/scene.ts'
 import { changes } from './harness/features.ts'
@@ -93,6 +94,41 @@ describe('kubectl starling install', () => {
     const output = await run(t, cluster, 'install --set=resolveTags=false')
     const adopted = /^new defaults:(.*?)^\S/ms.exec(output)?.[1]?.match(/\S+: .*/g)
     assert.deepEqual(adopted, ['keepUsed.enabled: false → true', 'private: not set → "credentials"'])
+  })
+
+  it('plans each permission that the pods gain or lose', async (t) => {
+    const cluster = installed()
+    const agent = render({})
+    Object.assign(agent.spec.template.spec, { serviceAccountName: 'agent' })
+    const role = (kind: string, name: string, ...grants: string[]) => [
+      objectOf(kind, name, name, {
+        rules: grants
+          .map((one) => one.split(' '))
+          .map(([verb, resource]) => ({ verbs: [verb], resources: [resource] })),
+      }),
+      objectOf(`${kind}Binding`, name, name, { roleRef: { kind, name }, subjects: [{ name }] }),
+    ]
+    const manifests = (...roles: object[][]) =>
+      [agent, ...roles.flat()].map((one) => JSON.stringify(one)).join('\n---\n')
+    const before = manifests(
+      role('ClusterRole', 'agent', 'list pods'),
+      role('Role', 'agent', 'list endpoints'),
+    )
+    const after = manifests(
+      role('ClusterRole', 'agent', 'list pods', 'get namespaces'),
+      role('Role', 'keys', 'create secrets'),
+    )
+    cluster.intercept = (line) =>
+      line.startsWith('helm get manifest')
+        ? before
+        : line.startsWith('helm template starling ')
+          ? after
+          : undefined
+    assert.match(
+      await run(t, cluster, 'install'),
+      /^permissions: +added: get namespaces in the cluster\n +removed: list endpoints in the namespace\n\S/m,
+    )
+    assert.doesNotMatch(await run(t, installed(), 'install'), /^permissions:/m)
   })
 
   it('names a removed setting before it changes anything, and deletes it with the option that it prints', async (t) => {

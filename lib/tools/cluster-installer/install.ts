@@ -6,7 +6,7 @@ import type { HelmRelease, InstallFacts, InstallPlan } from './plan/facts.ts'
 import { retainLayersOf } from './plan/layer-values.ts'
 import { manualChanges } from './plan/manual-changes.ts'
 import { shareAllOption } from './plan/mirror-values.ts'
-import type { DaemonSetObject, KubeEvent, PodObject } from './plan/objects.ts'
+import type { KubeEvent, KubeObject, PodObject } from './plan/objects.ts'
 import { oldPodProblems } from './plan/old-pods.ts'
 import { isPaused, isPausedByCommand, pausedValues, resumedValues } from './plan/paused.ts'
 import { chartPermissions, installerPermissions } from './plan/permissions.ts'
@@ -14,17 +14,19 @@ import { inspectionRequest, planInstall } from './plan/plan.ts'
 import { type PodEffect, podEffect } from './plan/pod-effect.ts'
 import { sharedRegistries } from './plan/registry-policy.ts'
 import { restartFindings } from './plan/restarts.ts'
+import { roleChanges } from './plan/role-changes.ts'
 import { hasNeverStarted, nodeOf, podProblem } from './plan/rollout.ts'
 import { peerPortsText } from './plan/values.ts'
 import { inspectNodes, refuseSecondInstallation, requirePermissions } from './preflight.ts'
 import { type PackedProgram, packOwnProgram, prunePrograms, storeProgram, unusedParts } from './program.ts'
 import {
-  appliedAgent,
+  appliedObjects,
   applyRelease,
   computedValues,
   findAgent,
   findRelease,
   type GivenValues,
+  isAgent,
   programsInHistory,
   readChart,
   removePausedNodeName,
@@ -44,6 +46,8 @@ export interface PlannedPods {
   readonly effect: PodEffect
   /** If the plan pauses running pods, a line about everything that would stop working. */
   readonly warnings: readonly string[]
+  /** The permissions that an existing release gains or loses. */
+  readonly permissions?: readonly string[]
 }
 
 export interface ClusterInstallOptions extends GivenValues {
@@ -65,7 +69,7 @@ export async function installOnCluster(
   const plan = await inspectAndPlan(session, start, options, {
     undo: (created) => undoPreparation(tools.uninterruptible(), start.isNewNamespace, created),
     isApplied: true,
-    previous: start.facts.release && (await appliedAgent(tools, start.facts.release)),
+    previous: start.facts.release && (await appliedObjects(tools, start.facts.release)),
   })
   if (plan === undefined) return
   await requireSameRelease(tools, start.found)
@@ -85,8 +89,8 @@ interface PlanUse {
   readonly isApplied: boolean
   /** Removes them otherwise. `created` names the program's new ConfigMaps. */
   undo(created: readonly string[]): Promise<void>
-  /** The DaemonSet's manifest that the plan replaces. */
-  readonly previous: DaemonSetObject | undefined
+  /** The manifests that the plan replaces. */
+  readonly previous: readonly KubeObject[] | undefined
 }
 
 /**
@@ -104,20 +108,21 @@ export async function inspectAndPlan(
   const { release } = facts
   const draft = planInstall(facts)
   if (draft.problems.length > 0) throw new InstallProblems(draft.problems)
-  const { objects, agent } = await renderRelease(tools, release, draft.values)
+  const drafted = await renderRelease(tools, release, draft.values)
   // A dry run proceeds, because its inspection downloads the new image while the old pods still serve it.
   const oldPods = oldPodProblems(await tools.listNamed<PodObject>('pods', 'starling'))
   if (oldPods.length > 0 && options.dryRun === undefined) throw new InstallProblems(oldPods)
   session.warn(oldPods)
   const running = await findAgent(tools)
-  const podsOf = async (planned: DaemonSetObject): Promise<PlannedPods> => {
+  const podsOf = async ({ agent, objects }: typeof drafted): Promise<PlannedPods> => {
     const staysPaused = isPausedByCommand(running) && !(isApplied && facts.endsPause)
-    const effect = staysPaused ? 'stay paused' : podEffect(running, previous, planned)
+    const effect = staysPaused ? 'stay paused' : podEffect(running, previous?.find(isAgent), agent)
     const warnings = effect === 'stop' && running ? await pauseWarnings(tools, running) : []
-    return { image: planned.spec.template.spec.containers[0].image, effect, warnings }
+    const permissions = previous ? roleChanges(previous, objects) : []
+    return { image: agent.spec.template.spec.containers[0].image, effect, warnings, permissions }
   }
-  await requirePermissions(tools, chartPermissions(isApplied ? objects : [], isNewNamespace))
-  if (options.dryRun === 'client') return void options.showPlan(draft, facts, await podsOf(agent))
+  await requirePermissions(tools, chartPermissions(isApplied ? drafted.objects : [], isNewNamespace))
+  if (options.dryRun === 'client') return void options.showPlan(draft, facts, await podsOf(drafted))
 
   await session.confirm('Inspect the nodes of this cluster with temporary pods?')
   session.report('Inspecting the nodes. This includes the download of the image.')
@@ -126,18 +131,23 @@ export async function inspectAndPlan(
   const created: string[] = []
   try {
     if (!draft.values.image?.repository) await storeProgram(tools, program, (names) => created.push(...names))
-    const { skipped, ...results } = await inspectNodes(session, agent, inspectionRequest(facts), facts.nodes)
+    const { skipped, ...results } = await inspectNodes(
+      session,
+      drafted.agent,
+      inspectionRequest(facts),
+      facts.nodes,
+    )
     const inspected = { ...facts, ...results }
     const proposed = planInstall(inspected)
     if (results.inspections.size === 0)
       throw new InstallProblems(
         results.failures.length > 0 ? results.failures : [...skipped, ...proposed.warnings, noNode],
       )
-    const planned = (await renderRelease(tools, release, proposed.values)).agent
+    const planned = await renderRelease(tools, release, proposed.values)
     session.warn([
       ...skipped,
       ...proposed.warnings,
-      ...(running && isApplied ? manualChanges(running, planned) : []),
+      ...(running && isApplied ? manualChanges(running, planned.agent) : []),
     ])
     options.showPlan(proposed, inspected, await podsOf(planned))
     if (proposed.problems.length > 0) throw new InstallProblems(proposed.problems)

@@ -63,9 +63,11 @@ export async function readManifestDir(
   }
 }
 
-/** The DaemonSet in a directory that `readManifestDir` has accepted. */
-export const writtenAgent = async (dir: string): Promise<DaemonSetObject | undefined> =>
-  manifestsIn(await readOwnFiles(dir)).agent
+/** The objects in a directory that `readManifestDir` has accepted. Undefined if it has no release. */
+export async function writtenObjects(dir: string): Promise<KubeObject[] | undefined> {
+  const { objects, agent } = manifestsIn(await readOwnFiles(dir))
+  return agent && objects
+}
 
 function manifestsIn(texts: ReadonlyMap<string, string>) {
   const manifests = texts.get(agentFile) ?? texts.get('starling.yaml') ?? ''

@@ -103,15 +103,12 @@ export async function findAgent(tools: ClusterTools): Promise<DaemonSetObject | 
 const parseManifests = (text: string): KubeObject[] =>
   parseAllDocuments(text, { version: '1.1' }).flatMap((document) => document.toJS() ?? [])
 
-const isAgent = (object: KubeObject): object is DaemonSetObject => object.kind === 'DaemonSet'
+export const isAgent = (object: KubeObject): object is DaemonSetObject => object.kind === 'DaemonSet'
 
-/** The DaemonSet as Helm has last applied it, without manual changes and the defaults of Kubernetes. */
-export async function appliedAgent(
-  tools: ClusterTools,
-  { name }: HelmRelease,
-): Promise<DaemonSetObject | undefined> {
+/** The objects as Helm has last applied them, without manual changes and the defaults of Kubernetes. */
+export async function appliedObjects(tools: ClusterTools, { name }: HelmRelease): Promise<KubeObject[]> {
   const { revision = 0 } = (await historyOf(tools, name)).findLast(wasApplied) ?? {}
-  return parseManifests(await tools.helm(['get', 'manifest', name, `--revision=${revision}`])).find(isAgent)
+  return parseManifests(await tools.helm(['get', 'manifest', name, `--revision=${revision}`]))
 }
 
 /**

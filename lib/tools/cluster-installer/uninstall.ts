@@ -29,7 +29,14 @@ import {
   removeEmptyNamespace,
   requireOnlyInstallation,
 } from './purge.ts'
-import { appliedAgent, findAgent, findRelease, type GivenValues, requireSameRelease } from './release.ts'
+import {
+  appliedObjects,
+  findAgent,
+  findRelease,
+  type GivenValues,
+  isAgent,
+  requireSameRelease,
+} from './release.ts'
 import { findLeftovers, removeLeftovers } from './remove-leftovers.ts'
 import type { InstallerSession } from './session.ts'
 import { startTask } from './start-task.ts'
@@ -124,7 +131,7 @@ export async function uninstallFromCluster(
 /** @throws StarlingError INSTALL_FAILED, or USAGE if the options contradict the cluster's state */
 async function findInstallation(tools: ClusterTools, { purges, given }: ClusterUninstallOptions) {
   const ofHelm = await findRelease(tools)
-  const applied = ofHelm && (await appliedAgent(tools, ofHelm))
+  const applied = ofHelm && (await appliedObjects(tools, ofHelm)).find(isAgent)
   const live = (await findAgent(tools)) ?? applied
   const release = ofHelm ?? (live && releaseOfDirectory(live))
   await refuseSecondInstallation(tools, release)

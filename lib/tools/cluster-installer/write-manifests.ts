@@ -1,14 +1,14 @@
 import { StarlingError } from '../../base/core/errors.ts'
 import { someOf } from '../../base/core/some-of.ts'
 import { type ClusterInstallOptions, inspectAndPlan, readFacts } from './install.ts'
-import { readManifestDir, writeManifestDir, writtenAgent } from './manifest-dir.ts'
+import { readManifestDir, writeManifestDir, writtenObjects } from './manifest-dir.ts'
 import { isFromDirectory } from './manifest-files.ts'
 import { hasNamespace, namespaceManifests } from './namespace.ts'
 import { redactValues } from './plan/credentials.ts'
 import { planInstall } from './plan/plan.ts'
 import type { ChartValues } from './plan/values.ts'
 import { programConfigMaps } from './program.ts'
-import { appliedAgent, findRelease, renderRelease } from './release.ts'
+import { appliedObjects, findRelease, renderRelease } from './release.ts'
 import type { InstallerSession } from './session.ts'
 
 /** Their CRDs may come from the same Git repository, so the values alone decide whether these objects are written. */
@@ -40,7 +40,8 @@ export async function writeManifests(
   const plan = await inspectAndPlan(session, start, options, {
     isApplied: false,
     previous:
-      start.facts.release && ((await writtenAgent(dir)) ?? (await appliedAgent(tools, start.facts.release))),
+      start.facts.release &&
+      ((await writtenObjects(dir)) ?? (await appliedObjects(tools, start.facts.release))),
     undo: (created) =>
       start.isNewNamespace
         ? tools.uninterruptible().delete('namespace', [tools.namespace], '--wait=false')

@@ -25,7 +25,7 @@ export const when = (condition: unknown, line: string) => (condition ? [line] : 
 export function planText(
   plan: InstallPlan,
   facts: InstallFacts,
-  { image, effect }: PlannedPods,
+  { image, effect, permissions = [] }: PlannedPods,
   namespace: string,
 ): string {
   const { effective, blockedRegistries: blocked, unusableNodes: unusable } = plan
@@ -39,6 +39,7 @@ export function planText(
     ['stops sharing', release === undefined ? [] : droppedText(release, plan.values)],
     ['changes', release === undefined ? [] : changeLines(release, plan.values, image)],
     ['new defaults', newDefaultLines(facts, plan)],
+    ['permissions', permissions],
     ['pods', when(release !== undefined || effect !== 'start', podEffectText(effect))],
     ['nodes', nodesText(plan, facts)],
     ['cannot use it', when(unusable.length, `${someOf(unusable)}; nothing below applies there`)],
