@@ -10,9 +10,17 @@ import { builtBin } from '../support/built.ts'
 import type { RealisticImageSpec } from '../support/realistic-image.ts'
 import { withoutAes } from '../support/without-aes.ts'
 import type { Benchmark, BenchmarkOptions, Table } from './benchmark.ts'
+import { measureDeployment } from './pulls/deployment.ts'
 import { addLatency, zoneOf } from './pulls/latency.ts'
 import { measureNewCluster } from './pulls/new-cluster.ts'
-import { mirrorCpuSeconds, prepareImage, type Round, removeMirrors, runRound } from './pulls/round.ts'
+import {
+  mirrorCpuSeconds,
+  prepareImage,
+  type Round,
+  removeMirrors,
+  runRound,
+  settleMs,
+} from './pulls/round.ts'
 import { maxRolloutCopies, type Workload, workloads } from './pulls/workloads.ts'
 import { fastLinks, mib, withLab } from './support/bench-lab.ts'
 import { builds } from './support/builds.ts'
@@ -31,8 +39,6 @@ interface Contender {
 }
 
 const noMirror = 'No mirror'
-/** A node announces an image after its pull has ended, and that work belongs to the pull's CPU time. */
-const settleMs = 1000
 
 /** Keeps one lab per build running during `work`, so that their rounds can alternate under the same load. */
 async function withContenders(
@@ -153,7 +159,7 @@ async function measureIdle({ quick }: BenchmarkOptions): Promise<Table> {
   return { part: `Idle: 10 nodes, after ${10 * images} pulls`, columns, rows }
 }
 
-const partNames = [...Object.keys(workloads), 'new-cluster', 'idle']
+const partNames = [...Object.keys(workloads), 'new-cluster', 'deployment', 'serial-deployment', 'idle']
 
 export const pulls: Benchmark = {
   name: 'pulls',
@@ -165,6 +171,8 @@ export const pulls: Benchmark = {
       const workload = workloads[part]
       if (workload !== undefined) tables.push(...(await measure(workload, log, options)))
       else if (part === 'new-cluster') tables.push(await measureNewCluster(log, options))
+      else if (part === 'deployment') tables.push(await measureDeployment('concurrent', log, options))
+      else if (part === 'serial-deployment') tables.push(await measureDeployment('serial', log, options))
       else if (part === 'idle') tables.push(await measureIdle(options))
     }
     return tables

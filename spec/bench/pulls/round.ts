@@ -9,6 +9,9 @@ import { type RealisticImageSpec, realisticImage } from '../../support/realistic
 import { cpuSeconds } from '../support/process-usage.ts'
 import type { Workload } from './workloads.ts'
 
+/** A node announces an image after its pull has ended, and that work belongs to the pull's CPU time. */
+export const settleMs = 1000
+
 export interface Pushed {
   readonly name: string
   readonly sizeBytes: number
