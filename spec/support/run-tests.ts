@@ -19,6 +19,7 @@ import { readSource } from './test-run/dependencies.ts'
 import { envOf, groupsOf, hasRepetitions, largeHeap, nodeFlagsOf, type TestGroup } from './test-run/groups.ts'
 import { type RunnerOptions, readOptions } from './test-run/options.ts'
 import { checksForPrograms, installMissingPackages, packagesOf } from './test-run/packages.ts'
+import { cleanCommit, filesOfShard, Journal } from './test-run/resume.ts'
 import { type FileResult, type NameFilter, runFile, runTogether } from './test-run/run-file.ts'
 import { runConcurrently } from './test-run/schedule.ts'
 import { findSpecs, folderOf, schedulingOf, startsNodes, tierOf } from './test-run/spec-names.ts'
@@ -148,6 +149,15 @@ async function install(packages: readonly string[], { words, changed }: RunnerOp
     await Promise.all([containerdReleases(), findOrFetch('helm')])
 }
 
+/** The release tier always records its results, so that an interrupted run can be resumed. */
+function journalOf({ resume, release, only, except }: RunnerOptions, isGate: boolean): Journal | undefined {
+  if (!(resume || release) || (only ?? except) !== undefined) return undefined
+  const commit = cleanCommit()
+  if (commit !== undefined) return new Journal(commit, isGate)
+  if (resume) fail('--resume needs a clone without uncommitted changes; commit or stash them')
+  return undefined
+}
+
 const afterQuickTier = [
   'This was the quick tier. The rest uses real containerd and Kubernetes, and takes about 17 minutes.',
   'Run it as root on Debian, where it installs its programs: npm test -- --rest',
@@ -155,8 +165,13 @@ const afterQuickTier = [
 
 async function main(): Promise<void> {
   const options = readOptions()
-  const { specs, deferred } = select(options)
+  const { specs: selected, deferred } = select(options)
   const isGate = options.words.length === 0 && !options.release
+  const journal = journalOf(options, isGate)
+  const passed = options.resume ? journal?.passed() : undefined
+  const files = options.shard === undefined ? selected : filesOfShard(selected, options.shard)
+  const earlier = files.flatMap((file) => passed?.get(file) ?? [])
+  const specs = files.filter((file) => passed?.has(file) !== true)
   const waiting = new Set(specs.filter((file) => needsPrograms(file, isGate)))
   const packages = packagesOf([...waiting])
   if (options.list) {
@@ -182,12 +197,18 @@ async function main(): Promise<void> {
   for (const group of groupsOf(specs, waiting, mayShare)) {
     const result = runGroup(group, async (batch) => {
       if (batch.some((file) => waiting.has(file))) await installed
-      return runBatch(batch, group, options)
+      const results = await runBatch(batch, group, options)
+      // A result describes the commit only if no file has been edited meanwhile.
+      if (journal !== undefined && cleanCommit() === journal.commit)
+        for (const one of results) journal.record(one)
+      return results
     })
     running.push(result)
     if (!group.isBackground) await result
   }
   const parts = (await Promise.all(running)).flat()
+  if (earlier.length > 0)
+    parts.push({ name: 'earlier runs', durationMs: 0, files: earlier, problem: undefined })
   if (process.env.GITHUB_ACTIONS === 'true') for (const line of skipAnnotations(parts)) print(line)
   const isQuickTier = isGate && !options.all && !options.rest && options.changed === undefined
   const totals = printSummary(parts, print, isQuickTier ? afterQuickTier : [])

@@ -1,4 +1,5 @@
 import { Command, Option } from 'commander'
+import { parseShard, type Shard } from './resume.ts'
 import type { NameFilter } from './run-file.ts'
 
 export interface RunnerOptions extends NameFilter {
@@ -8,6 +9,8 @@ export interface RunnerOptions extends NameFilter {
   /** A Git revision. */
   readonly changed?: string
   readonly release?: boolean
+  readonly resume?: true
+  readonly shard?: Shard
   readonly list?: true
   readonly checks: boolean
   readonly install: boolean
@@ -29,6 +32,13 @@ export function readOptions(): RunnerOptions {
     )
     .option('--only <text>', 'run only the tests with this text in their names')
     .option('--except <text>', 'skip the tests with this text in their names')
+    .addOption(
+      new Option('--resume', 'skip the files that have already passed on this commit').conflicts([
+        'only',
+        'except',
+      ]),
+    )
+    .option('--shard <part>', 'run only one part of the selected files, such as 2/4', parseShard)
     .option('--list', 'print the selected files and their Debian packages, and run nothing')
     .option('--no-install', 'install and download nothing; skip tests whose programs are missing')
     .option('--no-checks', 'skip the linter and the type check')
