@@ -20,7 +20,11 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON((inputs.release || github.event_name == 'schedule') && '["1/4", "2/4", "3/4", "4/4"]' || '["gate"]') }}
     # The tests download containerd from the machine's Debian mirror, which Ubuntu does not have. They also need root to
     # install packages, run containerd and create network namespaces.
     container:
@@ -32,7 +36,7 @@ jobs:
         # The runner's conda downloads Helm.
         - /usr/share/miniconda:/usr/share/miniconda
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           # The compatibility tests build earlier releases from the history.
           fetch-depth: 0
@@ -41,16 +45,16 @@ jobs:
       # Skipped tests appear as warnings. The Kubernetes suite is among them, because the runner has only cgroup v2.
       - name: Run all checks
         env:
-          RELEASE: ${{ inputs.release || github.event_name == 'schedule' }}
+          PART: ${{ matrix.part }}
         run: |
           git config --system --add safe.directory "$PWD"
           git config --system --add safe.directory "$PWD/.git"
           PATH=$PATH:/usr/share/miniconda/condabin
-          if [ "$RELEASE" = true ]; then
-            npm ci
-            npm test -- --release
-          else
+          if [ "$PART" = gate ]; then
             .ci/run
+          else
+            npm ci
+            npm test -- --release --shard "$PART"
           fi
 
   # The gate's few seeds miss rare faults. These sweeps use virtual time, so they need no idle machine.
@@ -76,10 +80,10 @@ jobs:
           - sim/slow-nodes
           - sim/sources
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: npm ci

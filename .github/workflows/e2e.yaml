@@ -1,4 +1,4 @@
-# Runs the acceptance suite on real K3s and kubeadm nodes. The release workflow does not wait for these jobs.
+# Runs the acceptance suite on real K3s, kubeadm and k0s nodes. The release workflow waits for these jobs.
 name: Acceptance
 
 on:
@@ -7,6 +7,7 @@ on:
   schedule:
     - cron: "29 2 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -18,12 +19,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        tool: [k3d, kind]
+        tool: [k3d, kind, k0s]
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - uses: azure/setup-helm@v5
@@ -38,6 +39,10 @@ jobs:
         with:
           cluster_name: starling
           config: spec/e2e/kind.yaml
+      - if: matrix.tool == 'k0s'
+        run: |
+          spec/e2e/k0s-in-docker "$RUNNER_TEMP/kubeconfig"
+          echo "KUBECONFIG=$RUNNER_TEMP/kubeconfig" >> "$GITHUB_ENV"
       - run: kubectl wait nodes --all --for=condition=Ready --timeout=5m
 
       - run: npm run e2e -- --context "$TOOL-starling" --output-dir diagnostics

@@ -26,6 +26,9 @@ jobs:
     with:
       release: true
 
+  acceptance:
+    uses: ./.github/workflows/e2e.yaml
+
   # Each executable is built on its own platform, so that it starts once before its release, and macOS can sign it.
   executables:
     strategy:
@@ -36,10 +39,10 @@ jobs:
     continue-on-error: ${{ matrix.runner == 'macos-15-intel' }}
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: npm ci
@@ -51,7 +54,7 @@ jobs:
           if-no-files-found: error
 
   publish:
-    needs: [test, release-checks, executables]
+    needs: [test, release-checks, acceptance, executables]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     permissions:
@@ -61,11 +64,11 @@ jobs:
       attestations: write
       artifact-metadata: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - uses: azure/setup-helm@v5
