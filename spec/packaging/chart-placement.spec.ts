@@ -40,3 +40,13 @@ it("the chart's pods avoid virtual and skipped nodes in each term of the operato
     }
   }
 })
+
+it('the Job for the keys has the annotations and the priority class of the other pods', {
+  skip: 'missing' in helm && helm.missing,
+}, async () => {
+  const values = '--set=image.repository=starling,podAnnotations.team=a,priorityClassName=mirrors'
+  const { stdout } = await runOrFail('path' in helm ? helm.path : '', ['template', chart, values])
+  const pods = parseAllDocuments(stdout).flatMap((document) => document.toJS()?.spec?.template ?? [])
+  const settings = pods.map(({ metadata, spec }) => `${metadata.annotations.team} ${spec.priorityClassName}`)
+  assert.deepEqual(settings, ['a mirrors', 'a mirrors'])
+})

@@ -19,8 +19,14 @@ The pod stays there as Terminating, and the anti-affinity sends its replacement 
         {{- with omit (merge (dict) (.Values.podLabels | default dict) (.Values.commonLabels | default dict)) "app.kubernetes.io/name" "app.kubernetes.io/instance" }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       restartPolicy: OnFailure
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       serviceAccountName: {{ include "starling.name" . }}-keys
       automountServiceAccountToken: true
       # Like the DaemonSet, the Job needs no pod network and runs on tainted nodes.
