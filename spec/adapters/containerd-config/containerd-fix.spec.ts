@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { parse as parseYaml } from 'yaml'
 import type { ConfigText } from '../../../lib/adapters/containerd-config/containerd-config.ts'
 import { k0sFile, talosFile } from '../../../lib/adapters/containerd-config/containerd-files.ts'
 import { containerdEdits } from '../../../lib/adapters/containerd-config/containerd-fix.ts'
@@ -146,6 +147,24 @@ it('the printed steps list the sections that conflict with config_path before it
     const [removal, edit] = [text.indexOf(section), text.indexOf('config_path = ')]
     assert.ok(removal >= 0 && removal < edit, text)
   }
+})
+
+it("the printed steps for k0s include k0sctl's entry, if all nodes need the same file", () => {
+  const inspect = (version: number) => {
+    const files = [fileOf('/etc/k0s/containerd.toml', `version = ${version}`)]
+    return { containerdEdits: containerdEdits(files, '/etc/k0s/containerd.toml', [2, 1], '/certs.d') }
+  }
+  const entryFor = (...versions: number[]) => {
+    const nodes = versions.map(
+      (version, index) => [`node-${index}`, inspect(version) as unknown as NodeInspection] as const,
+    )
+    return /^files:.*/ms.exec(containerdEditsText(new Map(nodes), 'k0s'))?.[0]
+  }
+  const [{ dst, data }] = parseYaml(entryFor(3, 3) ?? '').files
+  assert.equal(dst, '/etc/k0s/containerd.d/starling.toml')
+  assert.equal(data, `${inspect(3).containerdEdits[0]?.lines.join('\n')}\n`)
+  assert.match(data, /config_path = "\/certs\.d"/)
+  assert.equal(entryFor(2, 3), undefined)
 })
 
 describe('with retainLayers', () => {

@@ -1,3 +1,6 @@
+import { isDeepStrictEqual } from 'node:util'
+import { stringify } from 'yaml'
+import type { ContainerdEdit } from '../../../adapters/containerd-config/containerd-fix.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type {
   InstallFacts,
@@ -12,7 +15,7 @@ import { printable } from '../output.ts'
 const nextSteps: Readonly<Partial<Record<KubeDistribution, string>>> = {
   eks: "If /etc/docker/certs.d has registry settings, copy them to the directory in config_path. Then restart containerd. Nodeadm rewrites that file at each boot, so also add the lines to spec.containerd.config of the NodeConfig in the user data of these nodes' pools. Nodeadm fails on lines for containerd 2 if a pool has containerd 1.x.",
   gke: 'Then restart containerd. GKE rewrites that file at each boot; see docs/install/platforms.md#gke.',
-  k0s: 'Then restart k0s.',
+  k0s: 'K0s then restarts containerd by itself. Every future worker needs the file too.',
   talos:
     'Talos writes that file from its machine configuration: add it to machine.files with "op: create", or extend the entry that is already there, and reboot the node.',
 }
@@ -45,7 +48,19 @@ export function containerdEditsText(
     ]
   })
   if (blocks.length === 0) return ''
-  return `${[...blocks, nextSteps[distribution] ?? usualStep].map((line) => printable(line)).join('\n')}\n`
+  const automation = distribution === 'k0s' ? k0sctlLines(wanted.map(({ edit }) => edit)) : []
+  const lines = [...blocks, nextSteps[distribution] ?? usualStep, ...automation]
+  return `${lines.map((line) => printable(line)).join('\n')}\n`
+}
+
+/** The new files as an entry of k0sctl's configuration. Empty unless all nodes need the same file, because it replaces any earlier one. */
+function k0sctlLines([edit, ...others]: readonly ContainerdEdit[]): string[] {
+  if (edit?.isNew !== true || others.some((other) => !isDeepStrictEqual(other, edit))) return []
+  const file = { name: 'starling', dst: edit.file, perm: '0644', data: `${edit.lines.join('\n')}\n` }
+  const entry = stringify({ files: [file] })
+    .trimEnd()
+    .split('\n')
+  return ['With k0sctl 0.27 or later, add this to each worker in spec.hosts instead:', '', ...entry]
 }
 
 /** The operator's steps that connect containerd to the mirror. Empty if Starling does that itself. */
