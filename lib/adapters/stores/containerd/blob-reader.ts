@@ -12,7 +12,7 @@ import { systemErrorCode } from '../../../base/core/errors.ts'
 import { blobPath, folderProblem, openFlags } from '../content-folder.ts'
 import { closedError, fileBlob, trackHandles, unreadable } from '../tracked-reader.ts'
 import type { GrpcBlobs } from './grpc-blobs.ts'
-import { IngestFolder } from './ingest-folder.ts'
+import { IngestFolder, type KnownIngests } from './ingest-folder.ts'
 import { maskBytes, storedDigest } from './masked-blobs.ts'
 
 type Source = BlobSource & { kind: 'containerd' }
@@ -21,25 +21,28 @@ type Source = BlobSource & { kind: 'containerd' }
  * Reads blobs from containerd's content directory. If that is unknown or unreadable, the reader loads gRPC and uses the
  * API instead.
  * @param source a function if it can change, as it does when the store connects to containerd
+ * @param known a cache that several readers share
  */
-export function createContainerdReader(source: Source | (() => Source)): BlobReader {
-  return trackHandles(new ContainerdReader(typeof source === 'function' ? source : () => source))
+export function createContainerdReader(source: Source | (() => Source), known?: KnownIngests): BlobReader {
+  return trackHandles(new ContainerdReader(typeof source === 'function' ? source : () => source, known))
 }
 
 class ContainerdReader implements BlobReader {
   readonly #source: () => Source
+  readonly #known: KnownIngests | undefined
   #folder: IngestFolder | undefined
   #remote: Promise<GrpcBlobs> | undefined
   #isClosed = false
 
-  constructor(source: () => Source) {
+  constructor(source: () => Source, known: KnownIngests | undefined) {
     this.#source = source
+    this.#known = known
   }
 
   get #ingests(): IngestFolder | undefined {
     const { contentPath } = this.#source()
     if (contentPath !== this.#folder?.contentPath)
-      this.#folder = contentPath === undefined ? undefined : new IngestFolder(contentPath)
+      this.#folder = contentPath === undefined ? undefined : new IngestFolder(contentPath, this.#known)
     return this.#folder
   }
 

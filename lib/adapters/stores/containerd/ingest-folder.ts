@@ -1,4 +1,4 @@
-import { constants } from 'node:fs'
+import { constants, type Stats, statSync } from 'node:fs'
 import { type FileHandle, open, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { forEachBounded } from '../../../base/core/bounded.ts'
@@ -15,18 +15,31 @@ const maxRefs = 4096
 const readConcurrency = 32
 const maxTextSizeBytes = 1024
 
+/** The facts about an ingest that never change. Containerd writes the size a moment after the digest. */
+interface KnownIngest {
+  readonly digest: Digest | 'none'
+  sizeBytes?: number | undefined
+  /** A listing has found the ingest's `data`. */
+  isListed?: boolean
+}
+
+/** Ingests by their names. Entries never become stale, because a name is the hash of the ingest's `ref`. */
+export const createKnownIngests = () => createLru<string, KnownIngest>(maxRefs)
+export type KnownIngests = ReturnType<typeof createKnownIngests>
+
 /**
  * Reads containerd's in-progress downloads (ingests) from `ingest/<sha256 of ref>/{ref,data,total}`. A commit renames
  * `data` into the blob directory, so open descriptors stay valid. An abort deletes it.
  */
 export class IngestFolder {
   readonly contentPath: string
-  /** Entries never become stale, because an ingest's name is the hash of its `ref`. */
-  readonly #digests = createLru<string, Digest | 'none'>(maxRefs)
+  readonly #known: KnownIngests
   readonly #reading = new Map<string, Promise<Digest | 'none'>>()
 
-  constructor(contentPath: string) {
+  /** @param known the readers of one store share it, so that each ingest's metadata is read once */
+  constructor(contentPath: string, known = createKnownIngests()) {
     this.contentPath = contentPath
+    this.#known = known
   }
 
   /**
@@ -48,14 +61,24 @@ export class IngestFolder {
   /** @throws a system error if the directory is unreadable */
   async downloads(): Promise<ListedDownload[]> {
     const found: ListedDownload[] = []
-    await forEachBounded(await this.#list(), readConcurrency, async (id) => {
-      const digest = await this.#digestOf(id)
-      if (digest === 'none') return
-      const path = join(this.contentPath, 'ingest', id, 'data')
-      const [data, sizeBytes, closedMs] = await Promise.all([statOf(path), this.#sizeOf(id), attemptOf(path)])
+    const ingests = join(this.contentPath, 'ingest')
+    const add = (id: string, data: Stats | undefined, updated: Stats | undefined) => {
+      const known = this.#known.get(id)
+      if (known?.sizeBytes === undefined || known.digest === 'none' || data === undefined) return
+      known.isListed = true
       // Containerd creates `data` last, so a newer `updatedat` marks a cancellation.
-      if (data === undefined || sizeBytes === undefined || (closedMs ?? 0) > data.mtimeMs) return
-      found.push({ digest, sizeBytes, reachedBytes: data.size })
+      if ((updated?.mtimeMs ?? 0) > data.mtimeMs) return
+      found.push({ digest: known.digest, sizeBytes: known.sizeBytes, reachedBytes: data.size })
+    }
+    const unlisted: string[] = []
+    for (const id of await this.#list())
+      if (this.#known.get(id)?.isListed !== true) unlisted.push(id)
+      else add(id, restat(`${ingests}/${id}/data`), restat(`${ingests}/${id}/updatedat`))
+    await forEachBounded(unlisted, readConcurrency, async (id) => {
+      if ((await this.#digestOf(id)) === 'none') return
+      const files = [statOf(`${ingests}/${id}/data`), statOf(`${ingests}/${id}/updatedat`)] as const
+      const [data, updated] = await Promise.all([...files, this.#sizeOf(id)])
+      add(id, data, updated)
     })
     return found.slice(0, maxListed)
   }
@@ -90,7 +113,7 @@ export class IngestFolder {
 
   /** Returns an ingest's digest. Concurrent callers share one read, because containerd requests several layers concurrently. */
   #digestOf(id: string): Digest | 'none' | Promise<Digest | 'none'> {
-    const known = this.#digests.get(id) ?? this.#reading.get(id)
+    const known = this.#known.get(id)?.digest ?? this.#reading.get(id)
     if (known !== undefined) return known
     const reading = this.#readDigest(id).finally(() => this.#reading.delete(id))
     this.#reading.set(id, reading)
@@ -102,7 +125,7 @@ export class IngestFolder {
     if (ref === undefined) return 'none'
     const named = /(?:^|[-/@])(sha256:[0-9a-f]{64})$/.exec(ref)?.[1] ?? ''
     const digest = isDigest(named) ? named : 'none'
-    this.#digests.set(id, digest)
+    this.#known.set(id, { digest })
     return digest
   }
 
@@ -116,8 +139,11 @@ export class IngestFolder {
   }
 
   async #sizeOf(id: string): Promise<number | undefined> {
-    const total = Number(await this.#text(id, 'total'))
-    return Number.isSafeInteger(total) && total > 0 ? total : undefined
+    const known = this.#known.get(id)
+    const total = known?.sizeBytes ?? Number(await this.#text(id, 'total'))
+    const sizeBytes = Number.isSafeInteger(total) && total > 0 ? total : undefined
+    if (known !== undefined) known.sizeBytes = sizeBytes
+    return sizeBytes
   }
 
   async #openIngest(id: string, digest: Digest): Promise<IngestFile | undefined> {
@@ -222,9 +248,9 @@ class IngestFile implements GrowingBlob {
       if ((await statOf(committed))?.size === size)
         return { state: 'done', reachedBytes: size, sizeBytes: size }
     }
-    const isAbandoned = async () =>
-      ((await attemptOf(path)) ?? 0) > (this.attemptMs ?? Number.POSITIVE_INFINITY)
-    const isGone = stats.nlink === 0 || isCut || (!hasGrown && (await isAbandoned()))
+    const isAbandoned = () =>
+      this.attemptMs !== undefined && (restat(`${dirname(path)}/updatedat`)?.mtimeMs ?? 0) > this.attemptMs
+    const isGone = stats.nlink === 0 || isCut || (!hasGrown && isAbandoned())
     return { state: isGone ? 'gone' : 'open', reachedBytes: size, sizeBytes }
   }
 
@@ -261,6 +287,19 @@ async function attemptOf(dataPath: string): Promise<number | undefined> {
 }
 
 const statOf = (path: string) => stat(path).catch(ignoreAbsent)
+
+/**
+ * Reads the status of a file that an earlier call has found, which the kernel therefore has in its cache. A round trip through
+ * the thread pool would cost about ten times as much. Call it only just after the file system has responded to an asynchronous
+ * call, so that a hung one cannot block the thread.
+ */
+function restat(path: string): Stats | undefined {
+  try {
+    return statSync(path, { throwIfNoEntry: false })
+  } catch (error) {
+    return ignoreAbsent(error)
+  }
+}
 
 function ignoreAbsent(error: unknown): undefined {
   if (!isAbsent(error)) throw error

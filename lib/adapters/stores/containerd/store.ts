@@ -20,6 +20,7 @@ import { testWrite } from './blob-write.ts'
 import { ContainerdClient } from './client.ts'
 import { reportNamespaces, resolveContentPath } from './content-path.ts'
 import { defaultTiming, type SessionContext, type StoreTiming } from './context.ts'
+import { createKnownIngests } from './ingest-folder.ts'
 import { manifestParents } from './manifest-parents.ts'
 import { MaskedBlobs } from './masked-blobs.ts'
 import { probeSocket, probeVersion } from './probe.ts'
@@ -64,6 +65,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
     sizeCalculation: (parsed) => (parsed === 'other' ? 1 : 4 + parsed.children.length),
   })
   readonly #masks = new MaskedBlobs()
+  readonly #ingests = createKnownIngests()
   readonly #awaited = new Set<Digest>()
   readonly #timing: StoreTiming
   #session: Session | undefined
@@ -124,7 +126,7 @@ class ContainerdStore extends FollowedStore implements ContentStore {
   }
 
   reader(): BlobReader {
-    return this.own(createContainerdReader(() => this.source()))
+    return this.own(createContainerdReader(() => this.source(), this.#ingests))
   }
 
   source(): BlobSource & { kind: 'containerd' } {

@@ -4,6 +4,7 @@ import { mkdir, rename, rm, utimes, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
 import { createContainerdReader } from '../../../../lib/adapters/stores/containerd/blob-reader.ts'
+import { createKnownIngests, IngestFolder } from '../../../../lib/adapters/stores/containerd/ingest-folder.ts'
 import type { BlobReader, GrowingBlob } from '../../../../lib/base/core/content-store.ts'
 import { type Digest, digestHex } from '../../../../lib/base/core/digest.ts'
 import { eventually } from '../../../support/eventually.ts'
@@ -48,6 +49,28 @@ it('a reader from before the connection to containerd finds its later downloads'
   contentPath = content.root
   assert.deepEqual(await reader.listGrowing?.(), [{ digest, sizeBytes: bytes.length, reachedBytes: 5 }])
   await reader.close()
+})
+
+it('later listings follow a download, although its readers share what never changes', async () => {
+  await using content = await folder()
+  const known = createKnownIngests()
+  const list = () => new IngestFolder(content.root, known).downloads()
+  const listed = (reachedBytes: number) => [{ digest, sizeBytes: bytes.length, reachedBytes }]
+  const [data, total, updated] = ['data', 'total', 'updatedat'].map((name) => join(content.ingest, name))
+  await rm(total)
+  assert.deepEqual(await list(), [], 'containerd has not written the size yet')
+  await writeFile(total, String(bytes.length))
+  assert.deepEqual(await list(), listed(5))
+  for (const name of ['ref', 'total']) await rm(join(content.ingest, name))
+  await writeFile(data, bytes.subarray(0, 9))
+  assert.deepEqual(await list(), listed(9))
+  await writeFile(updated, '')
+  await utimes(data, 1, 1)
+  assert.deepEqual(await list(), [], 'the pull was cancelled')
+  await utimes(updated, 0, 0)
+  assert.deepEqual(await list(), listed(9), 'the pull was resumed')
+  await rm(data)
+  assert.deepEqual(await list(), [], 'the blob was committed')
 })
 
 async function opened(reader: BlobReader): Promise<GrowingBlob> {
