@@ -21,6 +21,10 @@ const busyCodeMaxAgeMs = 600_000
 export function limitCompiledCode(): void {
   // Baseline machine code takes 4 to 10 MiB. Hot functions still reach the optimizing compilers.
   setFlagsFromString('--no-sparkplug')
+  // A deployment runs thousands of functions a few hundred times each, and optimizing those costs more CPU time than it saves.
+  // V8's defaults are 400 and 3,000 calls. The thresholds for long loops stay unchanged.
+  setFlagsFromString('--invocation-count-for-maglev=8000')
+  setFlagsFromString('--invocation-count-for-turbofan=40000')
   setFlagsFromString('--flush-baseline-code')
   setFlagsFromString('--flush-code-based-on-time')
   setShrinking(false)
