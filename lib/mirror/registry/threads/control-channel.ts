@@ -82,8 +82,12 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
   let dropped = 0
   let receivedMs = Number.NEGATIVE_INFINITY
 
-  port.on('message', (message: Answer) => {
+  port.on('message', (answers: readonly Answer[]) => {
     receivedMs = performance.now()
+    for (const answer of answers) receive(answer)
+  })
+
+  function receive(message: Answer): void {
     if ('requestsRead' in message) {
       unread -= message.requestsRead
       return
@@ -95,7 +99,7 @@ export function createControlClient(port: MessagePort, options: ControlClientOpt
     clearTimeout(entry.timer)
     if ('error' in message) entry.reject(new StarlingError('INTERNAL', message.error))
     else entry.resolve(message.answer as never)
-  })
+  }
 
   const isStalled = () => Atomics.load(options.stall, 0) !== 0
 
@@ -212,6 +216,14 @@ export function serveControl(
   let read = 0
   let closed = false
 
+  const reply = (...answers: Answer[]) => port.postMessage(answers)
+  const decisions: Answer[] = []
+
+  /** A worker reports the progress of all its transfers together, so the decisions share a message too. */
+  function replyTogether(answer: Answer): void {
+    if (decisions.push(answer) === 1) process.nextTick(() => reply(...decisions.splice(0)))
+  }
+
   function countRunning(peerId: PeerId, change: number): void {
     const count = (running.get(peerId) ?? 0) + change
     if (count > 0) running.set(peerId, count)
@@ -222,7 +234,7 @@ export function serveControl(
     if (!rightsOf(query).reachesPeers || !(query.head || query.target.kind === 'tag')) return undefined
     let count = 0
     const timer = setInterval(() => {
-      port.postMessage({ id, isPending: true } satisfies Answer)
+      reply({ id, isPending: true })
       if (++count === renewal.maxCount) clearInterval(timer)
     }, renewal.intervalMs)
     return timer.unref()
@@ -232,9 +244,10 @@ export function serveControl(
     const { id } = question
     using _renewal = question.ask === 'lookup' ? renewTimeout(id, question.query) : undefined
     try {
-      port.postMessage({ id, answer: await control[question.ask](question.query as never) } satisfies Answer)
+      const send = question.ask === 'progressed' ? replyTogether : reply
+      send({ id, answer: await control[question.ask](question.query as never) })
     } catch (error) {
-      port.postMessage({ id, error: describeError(error) } satisfies Answer)
+      reply({ id, error: describeError(error) })
     }
   }
 
@@ -256,7 +269,7 @@ export function serveControl(
       for (const report of message.values) control.requested(report)
       read += message.values.length
       if (read >= reportsPerReceipt) {
-        port.postMessage({ requestsRead: read } satisfies Answer)
+        reply({ requestsRead: read })
         read = 0
       }
     } else control[message.notify](message.value)
