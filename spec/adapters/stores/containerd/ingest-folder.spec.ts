@@ -56,12 +56,13 @@ it('later listings follow a download, although its readers share what never chan
   const known = createKnownIngests()
   const list = () => new IngestFolder(content.root, known).downloads()
   const listed = (reachedBytes: number) => [{ digest, sizeBytes: bytes.length, reachedBytes }]
-  const [data, total, updated] = ['data', 'total', 'updatedat'].map((name) => join(content.ingest, name))
+  const file = (name: string) => join(content.ingest, name)
+  const [data, total, updated] = [file('data'), file('total'), file('updatedat')]
   await rm(total)
   assert.deepEqual(await list(), [], 'containerd has not written the size yet')
   await writeFile(total, String(bytes.length))
   assert.deepEqual(await list(), listed(5))
-  for (const name of ['ref', 'total']) await rm(join(content.ingest, name))
+  for (const name of ['ref', 'total']) await rm(file(name))
   await writeFile(data, bytes.subarray(0, 9))
   assert.deepEqual(await list(), listed(9))
   await writeFile(updated, '')
