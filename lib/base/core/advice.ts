@@ -35,6 +35,8 @@ const nodeCommand = /^(?:check|explain|peers|pull)\b/
 export const commandPattern = /\b(?:kubectl|systemctl|starling) [a-z](?:'[^']*'|[^,;'()])*/g
 
 let deployment: Deployment = {}
+/** Set while a fix is worded for another node, whose paths are unknown here. */
+let isForPeer = false
 
 /** Sets the deployment for this thread. Fixes are worded everywhere, so it is not passed as an argument. */
 export function adviseFor(next: Deployment): void {
@@ -51,8 +53,21 @@ const ownNode = () => deployment.config?.node.name
 export const shellWord = (word: string): string =>
   /^[\w./:=@%+-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`
 
+/** Words a fix for a problem of `node`, which defaults to this one. */
+export function wordedFor(node: string | undefined, fix: () => string): string {
+  const before = isForPeer
+  isForPeer = node !== undefined && node !== (ownNode() ?? node)
+  try {
+    return fix()
+  } finally {
+    isForPeer = before
+  }
+}
+
 function fileOf(key: string): string {
-  if (key !== 'mirrors' && key !== 'configs') return deployment.configFile ?? defaultConfigFile
+  const isRegistries = key === 'mirrors' || key === 'configs'
+  if (isForPeer) return `the affected node's ${isRegistries ? 'registries' : 'configuration'} file`
+  if (!isRegistries) return deployment.configFile ?? defaultConfigFile
   return deployment.config?.registries ?? '/etc/starling/registries.yaml'
 }
 

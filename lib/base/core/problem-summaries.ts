@@ -5,6 +5,7 @@ export const problemSummaries = {
   CONFIG_OUTDATED: 'the current settings are not loaded',
   RESTART_REQUIRED: 'a changed setting needs a restart',
   NODE_NOT_RUNNING: 'Starling does not respond',
+  NODE_NOT_READY: 'Starling is starting or stopping',
   SHARING_OFF: 'sharing is off',
   SHARING_PAUSED: 'sharing is paused',
   SHARING_FAILED: 'sharing cannot start',

@@ -1,7 +1,7 @@
 // The catalog of problems that status, check, the dashboard, the log and the metrics report. A released code keeps its
 // meaning. docs/reference/problems.md lists the same entries.
 
-import { advice } from './advice.ts'
+import { advice, wordedFor } from './advice.ts'
 import { choice, list, object, optional, type TypeOf, text } from './api/shape.ts'
 import { problemSummaries } from './problem-summaries.ts'
 import { limitRemedies } from './rate-limit.ts'
@@ -17,7 +17,8 @@ type Fix = string | ((node?: string) => string)
 export const capitalized = (text: string) => text.replace(/^./, (first) => first.toUpperCase())
 
 function entry<S extends Severity>(severity: S, fix: Fix) {
-  const fixOn = (node?: string) => (typeof fix === 'string' ? fix : capitalized(fix(node)))
+  const fixOn = (node?: string) =>
+    typeof fix === 'string' ? fix : capitalized(wordedFor(node, () => fix(node)))
   return {
     severity,
     fixOn,
@@ -52,6 +53,7 @@ export const problemCatalog = {
       host: "Use the account of Starling's service, or run systemctl start starling",
     }),
   ),
+  NODE_NOT_READY: error("Wait for the node to start; if that takes minutes, read Starling's log there"),
   SHARING_OFF: warning(
     () =>
       `${either({ pod: 'To', host: 'Enable embedded-registry on any servers; to' })} share every registry, ${mirror('*')}`,
@@ -243,7 +245,7 @@ export const problemParts = {
   summary: text,
   /** Its reason, with the actual values. */
   cause: text,
-  /** The registry whose outage causes the problem. */
+  /** The registry whose outage, rate limit or stall causes the problem. */
   registry: optional(text),
   /** For `PULL_FAILING`: all images that fail for this reason. */
   images: optional(list(text)),

@@ -65,7 +65,7 @@ export function summarizeProblems(
 ): ProblemSummary[] {
   const all = [...problemDetails]
   if (!all.some(({ severity }) => severity === 'error')) {
-    if (sharing.active) all.push(...problemsOf('STORE_UNAVAILABLE', ...reasons))
+    if (sharing.active) all.push(...problemsOf('NODE_NOT_READY', ...reasons))
     else if (reasons.length === 0) all.push(problem('SHARING_OFF', sharing.reason))
   }
   return [...Map.groupBy(all, ({ code }) => code)]

@@ -72,7 +72,7 @@ function assertWorksOnHost(fix: string): void {
   for (const line of fix.match(commandPattern) ?? [])
     if (line.startsWith('starling')) assertParses(createProgram, line.trim().split(' ').slice(1))
   for (const [, key = '', value = ''] of fix.matchAll(/\bset (\S+) to (\S+)/gi)) {
-    assert.match(fix, / in \/srv\/node\.yaml/)
+    assert.match(fix, / in (?:\/srv\/node\.yaml|the affected node's configuration file)/)
     configOf(nested(key, parse(value)))
   }
   for (const [, key] of fix.matchAll(/(?<! to )(?<= |^)(\S+) in \/srv\/node\.yaml/g))
@@ -128,6 +128,13 @@ describe('the commands and settings in fixes', () => {
       (fix) => !/^kubectl|resources\.|^ports\.|hostCAs|extraEnv/.test(fix),
     )
     assertAll([...catalogFixes(), ...fixes, ...others()], assertWorksOnHost)
+  })
+
+  it("name this host's files only for its own problems", () => {
+    adviseFor({ configFile: '/srv/node.yaml', config: configOf({ registries: '/srv/registries.yaml' }) })
+    for (const { fixOn } of Object.values(problemCatalog)) assert.doesNotMatch(fixOn('node-2'), / in \/srv\//)
+    assert.match(problemCatalog.STORE_UNAVAILABLE.fixOn('node-1'), / in \/srv\/node\.yaml/)
+    assert.match(problemCatalog.SHARING_OFF.fix, / in \/srv\/registries\.yaml/)
   })
 
   it('would fail here if they were misspelt', () => {

@@ -48,7 +48,7 @@ test('a node that is not ready or shares nothing reports a problem', () => {
       { problemDetails: [], sharing: { active, reason: '' } },
       { ready: reasons.length === 0, reasons },
     ).map(({ code }) => code)
-  assert.deepEqual(codes(true, ['listing']), ['STORE_UNAVAILABLE'])
+  assert.deepEqual(codes(true, ['listing']), ['NODE_NOT_READY'])
   assert.deepEqual(codes(false, []), ['SHARING_OFF'])
 })
 
