@@ -247,7 +247,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
     wait('Always')
     await elapse(10_000, "the kubelet's back-off")
     assert.equal(await likeControl(node, target), 'failed')
-    assert.ok(await reports(node, 'PULL_FAILING', 'imagePullPolicy'))
+    await eventually(() => reports(node, 'PULL_FAILING', 'imagePullPolicy'), { timeoutMs: 30_000 })
     const explained = await explain(2, target)
     assert.deepEqual([explained.outcome, tagStep(explained)], ['fails', 'not-served'])
 

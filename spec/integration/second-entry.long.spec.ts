@@ -142,7 +142,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
     const lacksNewBuild =
       /failed to copy: .*(content descriptor .*: not found$|: 424 .* does not serve a layer)/
     assert.match(await pull(second, 'open/storage'), lacksNewBuild)
-    assert.ok(await reports(second, 'PULL_FAILING', 'open/storage'))
+    await eventually(() => reports(second, 'PULL_FAILING', 'open/storage'), waiting)
     await backOff()
     assert.match(await pull(second, 'open/storage'), lacksNewBuild)
     intercept = undefined
@@ -174,7 +174,7 @@ describe('a new installation that mirrors "*", on three versions of containerd',
       await elapse(3000, "the pause that tells a new pull from the pod's next secret")
     }
     assert.equal(causes.size, 2)
-    assert.ok(await reports(first, 'PULL_FAILING', 'team/held'))
+    await eventually(() => reports(first, 'PULL_FAILING', 'team/held'), waiting)
     for (const user of ['starling', first.starling.name]) lab.proxy.redirect(user, front.host)
     assert.match(await pull(first, 'open/none'), /NOT_FOUND/)
     assert.equal(await pull(first, 'team/held', pullSecret), id)

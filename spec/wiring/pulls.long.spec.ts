@@ -302,7 +302,7 @@ it('a build that the registry has replaced, but does not serve, goes only to a p
     return await b.pull(old).finally(() => cluster.api.pods.delete(pod))
   }
   assert.deepEqual([await pullWith('Always'), await pullWith('Always')], ['failed', 'failed'])
-  assert.match(problemText(b.view.status(), 'PULL_FAILING'), /imagePullPolicy/)
+  await becomes(() => /imagePullPolicy/.test(problemText(b.view.status(), 'PULL_FAILING')), true)
   assert.equal(await pullWith('IfNotPresent'), 'peers')
   await becomes(() => b.problems().includes('OLD_BUILD_SERVED'), true)
   b.containerd.remove(old.name)

@@ -52,6 +52,8 @@ interface Failure extends PodFailure {
   /** The part that the current attempt has failed to download. */
   part?: Digest | undefined
   facts: FailureFacts
+  /** The test of the registry is still running, so the diagnosis is unknown. */
+  isUntested: boolean
   readonly repository: RepositoryFacts
   untilMs: number
 }
@@ -73,6 +75,8 @@ export class FailedPulls implements FailureObserver {
   readonly #failures = createLru<string, Failure>(maxFailures)
   /** When containerd last failed at each registry, by the wall clock. */
   readonly #registries = createLru<string, number>(maxRegistries)
+  /** For each registry with running tests: their end. */
+  readonly #tests = new Map<string, Promise<unknown>>()
   readonly #pods: FailingPods<Failure> | undefined
 
   constructor(options: FailedPullsOptions) {
@@ -111,9 +115,9 @@ export class FailedPulls implements FailureObserver {
     { miss, obstacle }: Miss,
   ): Promise<{ cause: string; isMissing: boolean }> {
     const { registry, repository, reference: tag } = name
-    const check = await within(causeMs, this.#options.check({ registry, repository, tag })).catch(
-      () => ({ state: 'down', problem: `${registry} does not respond in time` }) as const,
-    )
+    const checking = this.#options.check({ registry, repository, tag })
+    const inTime = await within(causeMs, checking).catch(() => undefined)
+    const check = inTime ?? ({ state: 'down', problem: `${registry} does not respond in time` } as const)
     const cause = 'limit' in check ? limitCause(registry, check.limit) : failureCause(registry, check)
     const isHeld = this.#options.isHeld(name)
     const facts = {
@@ -125,7 +129,11 @@ export class FailedPulls implements FailureObserver {
       isDelegated: miss === 'upstream-decides',
       obstacle,
     } as const
-    this.#add(name, { cause, facts })
+    const failure = this.#add(name, { cause, facts, isUntested: inTime === undefined })
+    if (inTime === undefined)
+      void checking.then((late) =>
+        Object.assign(failure, { facts: { ...facts, check: late }, isUntested: false }),
+      )
     return { cause, isMissing: check.state === 'missing' }
   }
 
@@ -134,7 +142,7 @@ export class FailedPulls implements FailureObserver {
     const unserved = part.isManifest ? 'the manifest' : 'a layer'
     const cause = this.#limitCauseOf(part) ?? `${part.registry} does not serve ${unserved}`
     if (pull === undefined && !part.isManifest) {
-      void this.#checkPart(part, undefined)
+      this.#test(part, undefined)
       return cause
     }
     const isHeld = this.#options.isHeld({ reference: part.digest, ...part })
@@ -154,8 +162,16 @@ export class FailedPulls implements FailureObserver {
       diversion: earlier && diversionOf(earlier),
     } as const
     // The layers of one attempt fail together.
-    if (part.isManifest || earlier?.part === undefined) void this.#checkPart(part, pull?.name.tag)
-    this.#add(name, { cause, part: part.digest, facts })
+    if (part.isManifest || earlier?.part === undefined) this.#test(part, pull?.name.tag)
+    const tests = this.#tests.get(part.registry)
+    // A retry that fails like the attempt before it keeps that diagnosis during its own test.
+    const isRepeated =
+      earlier?.isUntested === false && earlier.facts.step === facts.step && !earlier.facts.isInOutage
+    const isUntested = tests !== undefined && !isRepeated
+    const failure = this.#add(name, { cause, part: part.digest, facts, isUntested })
+    void tests?.then(() => {
+      failure.isUntested = false
+    })
     return cause
   }
 
@@ -198,9 +214,25 @@ export class FailedPulls implements FailureObserver {
     return failureProblems(this.#reported(isRetrying), health.list(), (registry) => limitOf?.(registry))
   }
 
-  /** A failure outlasts its retry, so that it keeps its pods and its cause if the retry fails too. */
+  /**
+   * A failure outlasts its retry, so that it keeps its pods and its cause if the retry fails too. It is reported once its test has
+   * ended, unless the registry is already known to fail.
+   */
   #reported(isRetrying: IsRetrying | undefined): Failure[] {
-    return this.#current().filter(({ name, atMs }) => !isRetrying?.(name, atMs))
+    const isFailing = (registry: string) => this.#isDown(registry) || this.#options.limitOf?.(registry)
+    return this.#current().filter(
+      ({ name, atMs, isUntested }) => (!isUntested || isFailing(name.registry)) && !isRetrying?.(name, atMs),
+    )
+  }
+
+  /** A check may end early because another pull has begun the test of the registry, so a failure waits for all running checks. */
+  #test(part: RequestedPart, tag: string | undefined): void {
+    if (this.#options.checkPart === undefined) return
+    const { registry } = part
+    const tests = Promise.all([this.#tests.get(registry), this.#checkPart(part, tag)]).then(() => {
+      if (this.#tests.get(registry) === tests) this.#tests.delete(registry)
+    })
+    this.#tests.set(registry, tests)
   }
 
   /** The downloads that have failed during the check keep an outage as their cause after it has ended, and get any diversion. */
@@ -232,7 +264,7 @@ export class FailedPulls implements FailureObserver {
     return [...this.#failures.values()].filter(({ untilMs }) => nowMs < untilMs)
   }
 
-  #add(name: ManifestName, failure: Pick<Failure, 'cause' | 'part' | 'facts'>): void {
+  #add(name: ManifestName, failure: Pick<Failure, 'cause' | 'part' | 'facts' | 'isUntested'>): Failure {
     const { filter, repositoryOf, clock } = this.#options
     // Peers receive this node's problems.
     const isExcluded = filter.excludes(
@@ -241,7 +273,7 @@ export class FailedPulls implements FailureObserver {
       isDigest(name.reference) ? undefined : name.reference,
     )
     const shown = isExcluded ? 'an excluded image' : textOf(name)
-    this.#failures.set(textOf(name), {
+    const added = {
       name,
       shown,
       ...failure,
@@ -252,7 +284,9 @@ export class FailedPulls implements FailureObserver {
       pods: this.#failures.peek(textOf(name))?.pods ?? [],
       atMs: clock.wallMs(),
       untilMs: clock.monotonicMs() + retryTimings.forgetMs,
-    })
+    }
+    this.#failures.set(textOf(name), added)
     this.#pods?.follow()
+    return added
   }
 }

@@ -66,15 +66,14 @@ export function upstreamProblems(upstreams: readonly UpstreamView[]): Problem[] 
     }
     if (state === 'rate-limited') {
       const summary = `${registry} has a rate limit, so a pull may fail unless the cluster holds its image`
-      return problem('REGISTRY_RATE_LIMITED', { summary, cause })
+      return { ...problem('REGISTRY_RATE_LIMITED', { summary, cause }), registry }
     }
-    if (state === 'stalled')
-      return problem('REGISTRY_STALLED', {
-        summary: `${registry} is stalled`,
-        cause: waitingText(waitingPulls),
-      })
+    if (state === 'stalled') {
+      const finding = { summary: `${registry} is stalled`, cause: waitingText(waitingPulls) }
+      return { ...problem('REGISTRY_STALLED', finding), registry }
+    }
     if (state !== 'containerd-only') return []
     const summary = `${registry} responds to containerd, but Starling's own requests fail`
-    return problem('REGISTRY_UNREACHABLE', { summary, cause }, obstructionAdvice(cause))
+    return { ...problem('REGISTRY_UNREACHABLE', { summary, cause }, obstructionAdvice(cause)), registry }
   })
 }

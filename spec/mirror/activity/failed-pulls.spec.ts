@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import type { UpstreamView } from '../../../lib/base/core/activity-view.ts'
 import { miss } from '../../../lib/base/core/lookup.ts'
 import { OfferFilter } from '../../../lib/base/core/reference.ts'
@@ -75,6 +76,61 @@ it('a download that has failed in an outage never blames the image, and its runn
   Object.assign(health, { state: 'up', since: new Date(1_000_001).toISOString() })
   assert.equal(failures.problems()[0]?.fix, 'Pull it again')
   assert.deepEqual([failures.problems(() => true), failures.namesIn(registry, () => true)], [[], []])
+})
+
+describe('a failure has no diagnosis before the test of its registry has ended', () => {
+  const partOf = (repository: string) => ({ registry, repository, digest: fakeDigest('a'), isManifest: true })
+
+  function testing() {
+    const health: Partial<UpstreamView> = { state: 'up' }
+    const checks: PromiseWithResolvers<undefined>[] = []
+    const checkPart = () => checks[checks.push(Promise.withResolvers()) - 1]!.promise
+    const failures = failuresWith(down, false, health, { checkPart })
+    async function end(index: number) {
+      checks[index]?.resolve(undefined)
+      await setImmediate()
+    }
+    return { health, failures, end, count: () => failures.namesIn(registry).length }
+  }
+
+  it("also if its own check has ended early, because another pull's check runs that test", async () => {
+    const { health, failures, end, count } = testing()
+    for (const repository of ['one', 'two']) failures.unserved(partOf(repository))
+    await end(1)
+    assert.deepEqual([count(), failures.problems()], [0, []])
+    Object.assign(health, { state: 'down' })
+    assert.equal(count(), 2)
+    await end(0)
+    assert.partialDeepStrictEqual(failures.problems(), [{ registry }])
+  })
+
+  it('but keeps it during the test of a retry, unless it was an outage that has ended', async () => {
+    for (const [state, expected] of [
+      ['up', 1],
+      ['down', 0],
+    ] as const) {
+      const { health, failures, end, count } = testing()
+      Object.assign(health, { state })
+      failures.unserved(partOf('one'))
+      await end(0)
+      Object.assign(health, { state: 'up' })
+      assert.equal(count(), 1)
+      failures.unserved(partOf('one'))
+      assert.equal(count(), expected)
+    }
+  })
+
+  it('also for a name whose check outlasts the response to containerd', async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] })
+    const check = Promise.withResolvers<typeof refused>()
+    const failures = failuresWith(down, false, {}, { check: () => check.promise })
+    const response = failures.unresolved(name, declined())
+    t.mock.timers.tick(60_000)
+    assert.match((await response).cause, /does not respond in time/)
+    assert.deepEqual(failures.problems(), [])
+    check.resolve(refused)
+    await eventually(() => /refuses/.test(failures.problems()[0]?.cause ?? ''))
+  })
 })
 
 describe('under a rate limit', () => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { ClusterHealthView } from '../../../lib/base/core/activity-view.ts'
+import type { ClusterHealthView, UpstreamView } from '../../../lib/base/core/activity-view.ts'
 import type { Member } from '../../../lib/base/core/peer.ts'
 import { problem, problemCatalog } from '../../../lib/base/core/problems.ts'
 import { decodeLoadMessage, encodeLoadMessage, type NodeLoad } from '../../../lib/mirror/activity/load.ts'
@@ -8,6 +8,7 @@ import { causesOf, clusterOf, incidentWords } from '../../../lib/node/ops/page/c
 import { groupProblems } from '../../../lib/node/ops/page/problem-groups.js'
 import { contactLines } from '../../../lib/node/status/contact-lines.ts'
 import { strandedPods } from '../../../lib/node/status/stranded-pods.ts'
+import { upstreamProblems } from '../../../lib/node/status/upstream-views.ts'
 import { clusterText } from '../../../lib/tools/cli/cluster-status.ts'
 import { fakeMember } from '../../support/fake-cluster.ts'
 import { fakeClusterHealth, fakeLoad } from '../../support/fake-health.ts'
@@ -92,6 +93,29 @@ describe('an outage', () => {
       ],
     )
   })
+})
+
+describe('a registry whose state differs between the nodes', () => {
+  function loadIn(state: UpstreamView['state'], index: number): NodeLoad {
+    const counts = { servedPulls: 0, servedPrivatePulls: 0, failingPulls: [] }
+    const views = [{ registry: 'r.test', state, reason: 'why', waitingPulls: [`app:${index}`], ...counts }]
+    return loadWith(upstreamProblems(views), views)
+  }
+
+  for (const [states, code] of [
+    [['stalled', 'stalled'], 'REGISTRY_STALLED'],
+    [['stalled', 'down'], 'REGISTRY_UNREACHABLE'],
+    [['stalled', 'rate-limited'], 'REGISTRY_RATE_LIMITED'],
+    [['stalled', 'containerd-only'], 'REGISTRY_UNREACHABLE'],
+    [['rate-limited', 'down'], 'REGISTRY_UNREACHABLE'],
+    [['containerd-only', 'down'], 'REGISTRY_UNREACHABLE'],
+  ] as const)
+    it(`has one entry with all waiting pulls, if it is ${states.join(' and ')}`, () => {
+      const [entry, ...others] = causes(clusterWith(states.map(loadIn)))
+      assert.deepEqual([entry?.code, others], [code, []])
+      assert.match(entry?.details.join() ?? '', /app:0.*app:1/)
+      assert.notEqual(entry?.fixes.length, 0)
+    })
 })
 
 describe('a report that was shortened for a datagram', () => {

@@ -76,15 +76,20 @@ const downIn = (/** @type {ClusterHealthView} */ { upstreams }) =>
 export function causesOf(cluster, timeText) {
   const { nodes } = cluster
   const down = downIn(cluster)
-  const byOutage = Map.groupBy(reportsOf(nodes), (one) =>
-    down.find(({ registry }) => registry === one.registry),
+  // A stall is the first sign of any fault of a registry, so the registry's state in the cluster decides its entry.
+  const { stalls = [], reports = [] } = Object.groupBy(reportsOf(nodes), ({ code }) =>
+    code === 'REGISTRY_STALLED' ? 'stalls' : 'reports',
   )
+  const byOutage = Map.groupBy(reports, (one) => down.find(({ registry }) => registry === one.registry))
   const { failing = [], others = [] } = Object.groupBy(byOutage.get(undefined) ?? [], ({ images }) =>
     images ? 'failing' : 'others',
   )
-  const byCode = [...Map.groupBy(others, ({ code }) => code).values()].flatMap(causesOfCode)
+  const byCode = [...Map.groupBy(others, ({ code }) => code).values()].flatMap((same) =>
+    causesOfCode(same, cluster.upstreams),
+  )
   return [
     ...down.map((view) => outageCause(view, byOutage.get(view) ?? [], failing, timeText)),
+    ...cluster.upstreams.filter(({ state }) => state === 'stalled').map((view) => stallCause(view, stalls)),
     ...downCauses(nodes.filter(isDown)),
     ...lostCauses(cluster),
     // A full disk precedes the pulls that it fails.
@@ -148,7 +153,7 @@ function outageCause(view, reports, elsewhere, timeText) {
     nodes,
     details: [
       ...(reason === '' ? [] : [reason]),
-      ...(view.waitingPulls ? [`these pulls wait for it: ${someOf(view.waitingPulls)}`] : []),
+      ...waitingLines([view]),
       ...(upNodes > 0 ? [`${counted(upNodes, 'other node')} last saw it up`] : []),
       `the cluster has served ${counted(servedPulls, 'pull')} without it${privately}`,
       ...distinct(notes.map((note) => note.cause)),
@@ -160,6 +165,25 @@ function outageCause(view, reports, elsewhere, timeText) {
     failures,
   })
 }
+
+/** @param {readonly ClusterUpstreamView[]} views */
+function waitingLines(views) {
+  const images = views.flatMap(({ waitingPulls = [] }) => waitingPulls)
+  return images.length === 0 ? [] : [`these pulls wait for it: ${someOf(images)}`]
+}
+
+/**
+ * @param {ClusterUpstreamView} view
+ * @param {readonly Report[]} stalls
+ */
+const stallCause = (view, stalls) =>
+  cause({
+    code: 'REGISTRY_STALLED',
+    title: `${view.registry} is stalled`,
+    nodes: view.nodes,
+    details: waitingLines([view]),
+    fixes: stalls.slice(0, 1).map(({ fix }) => fix),
+  })
 
 /**
  * @param {readonly Report[]} reports of `PULL_FAILING`
@@ -241,12 +265,17 @@ function downCauses(down) {
 /**
  * One entry for each group. If the nodes' texts differ, each text names its nodes.
  * @param {readonly Report[]} reports with the same code
+ * @param {readonly ClusterUpstreamView[]} upstreams
  */
-function causesOfCode(reports) {
+function causesOfCode(reports, upstreams) {
   const { code = '', severity = 'warning' } = reports[0] ?? {}
   const { groups, others } = groupProblems(reports)
   const causes = groups.map((all) => {
     const [title = '', ...details] = [...variantLines(all, 'summary'), ...variantLines(all, 'cause')]
+    const faulty = upstreams.filter(
+      ({ registry, state }) => state !== 'stalled' && all.some((one) => one.registry === registry),
+    )
+    details.push(...waitingLines(faulty))
     const variants = [...Map.groupBy(all, (one) => `${one.summary} ${one.cause}`).values()].slice(
       0,
       maxVariants,
