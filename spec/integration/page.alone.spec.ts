@@ -255,6 +255,7 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
         ready: 1,
         unknown: 1,
         unreportedNodes: 2,
+        bypassedNodes: ['node-7'],
         neededAtStartup: 0,
         notReady: [{ reference: markup, reason: 'private', fix: markup }],
       }),
@@ -278,7 +279,10 @@ describe('the dashboard in a browser', { skip: skipWithout('chromium') }, () => 
       assert.ok(await browser.evaluate(says('images', 'import not shared')))
       assert.ok(await browser.evaluate(says('attention', markup)))
       assert.ok(await browser.evaluate(says('outage', markup)))
-      assert.match(await browser.evaluate<string>(textOf('outage')), /1\sis not examined.* 2\snodes/)
+      assert.match(
+        await browser.evaluate<string>(textOf('outage')),
+        /node-7, where.*1\sis not examined.* 2\snodes/,
+      )
       assert.equal(await browser.evaluate(`document.querySelectorAll('main img').length`), 0)
       assert.ok(await browser.evaluate(says('flock', 'node-4321')), 'the one that is missing has its name')
       assert.match(

@@ -154,9 +154,12 @@ it('a node whose containerd ignores its hosts.toml files promises nothing until 
   await becomes(async () => (await outlook())?.reason, 'bypassed')
   assert.equal((await b.view.explain(image.name)).outcome, 'bypassed')
   assert.match((await b.cli('check')).output, /^test pull +wrong /m)
-  const outage = { inUse: 1, ready: 1, unknown: 0, neededAtStartup: 0, notReady: [] }
-  const seenByPeer = async () => clusterText({ ...(await a.view.cluster()), outage })
-  await eventually(async () => /no image can be pulled on b,/.test(await seenByPeer()), waits)
+  for (const { view } of [a, b]) await becomes(async () => (await view.outage?.())?.bypassedNodes, ['b'])
+  const seenByPeer = clusterText({
+    ...(await a.view.cluster()),
+    outage: (await a.view.outage?.()) ?? assert.fail(),
+  })
+  assert.match(seenByPeer, /no image can be pulled on b,/)
   await b.reload(peersResolve)
   await eventually(() => b.view.status().containerd?.some(({ detail }) => /reaches/.test(detail)), waits)
   await becomes(async () => (await outlook())?.pullable, true)

@@ -7,7 +7,7 @@ import type { BuildState } from '../../images/import/desired/reconcile.ts'
 import type { SpreadService } from '../../images/spread/service.ts'
 import type { RecentRequests } from '../../mirror/routing/recent-requests.ts'
 import { activityViews } from './activity-views.ts'
-import { withBypassOutlook } from './bypass-outlook.ts'
+import { withBypassedNodes, withBypassOutlook } from './bypass-outlook.ts'
 import { drainView, thoroughDrainView, withImports } from './drain-view.ts'
 import { withAuthorization } from './explain-private.ts'
 import { listViews } from './list-views.ts'
@@ -82,7 +82,12 @@ export function createNodeView(sources: NodeViewSources): NodeView {
     ...lists,
     images: outlook.images,
     listImages: withLostImages(outlook.listImages, lost),
-    outage: () => withBootObstacle(outage, sources.activity),
+    outage: () =>
+      withBypassedNodes(
+        withBootObstacle(outage, sources.activity),
+        sources.activity.cluster,
+        settings.current().config.node.name,
+      ),
     drainCheck: (node) => withImports(drainView(node, shared()), sources.importStates()),
     thoroughDrainCheck: async (node) =>
       withImports(await thoroughDrainView(node, shared()), sources.importStates()),

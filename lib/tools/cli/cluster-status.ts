@@ -81,7 +81,7 @@ export function clusterText(
     ['prefetches', prefetchLines(nodes)],
     // A registry that is down has its entry among the problems.
     ['registries', upstreamLines(cluster.upstreams.filter(({ state }) => state !== 'down'))],
-    ['in an outage', outageLines(cluster.outage, incidentWords(cluster).isFailing, bypassedNodes(nodes))],
+    ['in an outage', outageLines(cluster.outage, incidentWords(cluster).isFailing)],
     ['problems', problems.length > 0 ? [] : 'none reported'],
   ])
   const rows = nodes
@@ -132,14 +132,9 @@ function savedLines({ traffic, counts }: ClusterHealthView): string[] {
   const { savedBytes, registryBytes, since } = traffic
   return [
     `${formatSize(savedBytes)} of registry traffic since ${since.slice(0, 10)}; ${formatSize(registryBytes)} came from registries`,
-    ...(counts.unknown + counts.left > 0 ? ['nodes that did not report are not included'] : []),
+    `${counts.unknown + counts.left > 0 ? 'nodes that did not report' : 'removed nodes'} are not included`,
   ]
 }
-
-const bypassedNodes = (nodes: readonly NodeHealthView[]) =>
-  nodes.flatMap(({ name, problems }) =>
-    problems.some(({ code }) => code === 'CONFIG_PATH_WRONG' || code === 'MIRROR_UNREACHABLE') ? name : [],
-  )
 
 function keptLines(nodes: readonly NodeHealthView[]): string[] {
   const all = nodes.flatMap(({ kept }) => kept ?? [])

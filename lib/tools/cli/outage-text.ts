@@ -6,15 +6,10 @@ import { formatTable, listSome } from './output.ts'
  * The lines of `status` about the images that can start in an outage.
  * @param isFailing whether any pull is failing now. The count of ready images is then not shown: it omits images that have never run,
  * so it could suggest that no pull fails.
- * @param bypassed the nodes whose containerd does not use the mirror
  */
-export function outageLines(
-  outage: OutageReadiness | undefined,
-  isFailing: boolean,
-  bypassed: readonly string[] = [],
-): string[] {
+export function outageLines(outage: OutageReadiness | undefined, isFailing: boolean): string[] {
   if (outage === undefined) return []
-  const { inUse, ready, unknown, notReady, unreportedNodes = 0 } = outage
+  const { inUse, ready, unknown, notReady, unreportedNodes = 0, bypassedNodes = [] } = outage
   const [fix, ...others] = new Set(notReady.map((one) => one.fix))
   const start = 'start on another node without their registry'
   const cannot = isFailing ? `of ${inUse} images in use cannot ${start}` : 'cannot'
@@ -22,8 +17,8 @@ export function outageLines(
     inUse > 0 && !isFailing && `${ready} of ${inUse} images in use can ${start}`,
     notReady.length > 0 &&
       `${notReady.length} ${cannot}; ${others.length === 0 ? fix : 'the command images lists the fixes'}`,
-    bypassed.length > 0 &&
-      `no image can be pulled on ${listSome(bypassed)}, where containerd does not use the mirror`,
+    bypassedNodes.length > 0 &&
+      `no image can be pulled on ${listSome(bypassedNodes)}, where containerd does not use the mirror`,
     unknown > 0 && `${unknown} not examined yet`,
     unreportedNodes > 0 &&
       `the count may lack the unshared images of ${unreportedNodes} older or unresponsive nodes`,

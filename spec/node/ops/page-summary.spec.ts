@@ -16,7 +16,7 @@ const ago = (ms: number) => new Date(Date.now() - ms).toISOString()
 
 function say(changes: Partial<StatusView>, peers: readonly PeerView[], traffic: object = {}): string {
   const cluster = fakeClusterHealth({ 'node-2': [], 'node-3': [] })
-  const totals = { ...cluster.traffic, savedBytes: 0, registryBytes: 0, ...traffic }
+  const totals = { ...cluster.traffic, savedBytes: 0, registryBytes: 0, uploadedBytes: 2 ** 32, ...traffic }
   const { nodes, traffic: sentence } = headline({ ...view.status(), ...changes }, peers, {
     ...cluster,
     traffic: totals,
@@ -31,9 +31,9 @@ describe('the dashboard headline', () => {
   it('shows the node count and the saved registry traffic', () => {
     assert.equal(
       say(calm, [], { savedBytes: 3 * 2 ** 30, registryBytes: 2 ** 30 }),
-      '3 nodes, no problems. 75 % of image data came from peers, saving 3 GiB of registry traffic.',
+      "3 nodes, no problems. Peers sent 75 % of these nodes' image data, saving 3 GiB of registry traffic.",
     )
-    assert.match(say(calm, []), /^3 nodes, no problems\. No images were pulled/)
+    assert.match(say(calm, []), /^3 nodes, no problems\. These nodes have pulled no images/)
   })
 
   it('reflects the worst node, and is never good if one does not report', () => {
@@ -104,8 +104,13 @@ describe('the dashboard headline', () => {
     }
   })
 
+  it('shows no share if the nodes that have sent the data are gone', () => {
+    const text = say(calm, [], { savedBytes: 2 ** 30, uploadedBytes: 2 ** 29 })
+    assert.match(text, /^[^%]* at least 1 GiB[^%]* exclude removed nodes\.$/)
+  })
+
   it('never rounds up to 100%', () => {
-    assert.match(say(calm, [], { savedBytes: 99_999, registryBytes: 1 }), /99 % of image data/)
+    assert.match(say(calm, [], { savedBytes: 99_999, registryBytes: 1 }), /99 % of these/)
   })
 
   it('counts the registries that are down, and the failing images or else the served pulls, and names none', () => {

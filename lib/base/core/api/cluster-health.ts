@@ -75,7 +75,7 @@ export const clusterHealth = object(
     health: choice('error', 'unknown', 'warning', 'healthy'),
     /** The number of nodes with each health. */
     counts: object({ healthy: number, warning: number, error: number, unknown: number, left: number }),
-    /** The sum over the nodes that reported. */
+    /** The sum over the nodes that reported. It omits the traffic of removed nodes. */
     traffic: object(totals),
     /** The health of each registry in use, the worst first. */
     upstreams: list(clusterUpstream),

@@ -24,6 +24,8 @@ export const outageReadiness = object(
     ),
     /** The nodes that have not listed the images that only they know to be in use. Absent if there is none. */
     unreportedNodes: optional(number),
+    /** The nodes whose containerd does not use the mirror, so that no image can be pulled there in an outage. Absent if there is none. */
+    bypassedNodes: optional(list(text)),
   },
   'OutageReadiness',
 )

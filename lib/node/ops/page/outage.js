@@ -1,5 +1,5 @@
 import { h } from './dom.js'
-import { counted, shortDigests } from './words.js'
+import { counted, shortDigests, someOf } from './words.js'
 
 /** @import { OutageReadiness } from '../../../base/core/outage-readiness.ts' */
 
@@ -12,12 +12,18 @@ const maxListed = 5
  */
 export function outageCount(outage, isFailing) {
   if (outage === null || outage.inUse === 0) return null
-  const { inUse, ready, unknown, notReady, unreportedNodes = 0 } = outage
+  const { inUse, ready, unknown, notReady, unreportedNodes = 0, bypassedNodes = [] } = outage
   if (isFailing && notReady.length === 0) return null
   const shown = isFailing ? notReady.length : ready
   const count = [
     h('strong', {}, `${shown.toLocaleString('en')} of ${counted(inUse, 'image')} in use`),
     ` ${isFailing ? 'cannot' : 'can'} start on another node without their registry.`,
+    bypassedNodes.length > 0 &&
+      h(
+        'span.risk',
+        {},
+        ` No image can be pulled without its registry on ${someOf(bypassedNodes)}, where containerd does not use the mirror.`,
+      ),
     unknown > 0 && ` ${counted(unknown, 'is', 'are')} not examined yet.`,
     unreportedNodes > 0 && ` The count may lack the images of ${counted(unreportedNodes, 'node')}.`,
   ]

@@ -21,6 +21,9 @@ const isUp = ({ state }) => state === 'alive' || state === 'suspect'
 /** Matches the time for which the node lists a dead peer as a problem. */
 const missedForMs = 43_200_000
 
+/** The nodes report at different times, so the uploads can lag behind the downloads. */
+const uploadTolerance = 1.1
+
 /** A node may need this long to learn of all members. */
 export const joiningMs = 10_000
 
@@ -101,19 +104,20 @@ function nodesHeadline(peers, cluster) {
 
 /**
  * Each node keeps its own totals, so the share changes when a node stops. A partial share therefore does not get the headline.
+ * The cluster forgets a removed node. Its absence still shows if the nodes have received more from peers than they have uploaded.
  * @param {ClusterHealthView} cluster
  */
-function trafficSentence({ traffic: { localBytes, savedBytes, registryBytes }, counts }) {
+function trafficSentence({ traffic: { localBytes, savedBytes, registryBytes, uploadedBytes }, counts }) {
   const all = localBytes + savedBytes + registryBytes
   const absent = counts.unknown + counts.left
-  if (absent > 0) {
+  if (absent > 0 || savedBytes > uploadedBytes * uploadTolerance) {
     const saved = savedBytes > 0 ? `Peers saved at least ${sizeText(savedBytes)} of registry traffic. ` : ''
-    return `${saved}The totals exclude ${counted(absent, 'node')} without a report.`
+    return `${saved}The totals exclude ${absent > 0 ? `${counted(absent, 'node')} without a report` : 'removed nodes'}.`
   }
-  if (all === 0) return 'No images were pulled yet.'
-  if (savedBytes === 0) return `Nodes pulled ${sizeText(all)}, none of it from peers.`
+  if (all === 0) return 'These nodes have pulled no images yet.'
+  if (savedBytes === 0) return `These nodes pulled ${sizeText(all)}, none of it from peers.`
   const share = percent(savedBytes, all)
-  return `${share}\u00a0% of image data came from peers, saving ${sizeText(savedBytes)} of registry traffic.`
+  return `Peers sent ${share}\u00a0% of these nodes' image data, saving ${sizeText(savedBytes)} of registry traffic.`
 }
 
 /**

@@ -49,7 +49,7 @@ export function sharesBar({ traffic, nodes }) {
   )
   const since = new Date(traffic.since).toLocaleDateString('en-GB', { dateStyle: 'medium' })
   const absent = nodes.filter((node) => node.traffic === null).map(({ name }) => name)
-  legend.push(h('li.quiet', {}, `since ${since}`))
+  legend.push(h('li.quiet', {}, `on the current nodes, since ${since}`))
   if (absent.length > 0) legend.push(h('li.risk', {}, `partial: without ${someOf(absent)}`))
   return h(
     'figure.shares',
