@@ -1,8 +1,8 @@
-import type { UpstreamReach } from '../adapters/upstream/upstream-reach.ts'
+import { probeWaitMs, type UpstreamReach } from '../adapters/upstream/upstream-reach.ts'
 import { offerFilter } from '../base/config/tag-policy.ts'
 import { rightsOf } from '../base/core/client.ts'
 import { isDigest } from '../base/core/digest.ts'
-import { isMiss } from '../base/core/lookup.ts'
+import { isMiss, type RequestReport } from '../base/core/lookup.ts'
 import type { NodeView } from '../base/core/ops-view.ts'
 import { every } from '../base/system/ticker.ts'
 import type { ImportRequests } from '../images/import/cluster/import-requests.ts'
@@ -19,8 +19,9 @@ import { imageName } from '../mirror/activity/pull-record.ts'
 import { hasResumed, type WaitingPull, waitingPulls } from '../mirror/activity/pull-states.ts'
 import { pullTraffic } from '../mirror/activity/pull-traffic.ts'
 import { isDown } from '../mirror/activity/roll-call.ts'
+import { restoredPulls, savedPulls } from '../mirror/activity/saved-pulls.ts'
 import type { TrafficKind } from '../mirror/activity/traffic.ts'
-import { persistTraffic } from '../mirror/activity/traffic-file.ts'
+import { persistTraffic, type UnfinishedPulls } from '../mirror/activity/traffic-file.ts'
 import { TrafficHistory } from '../mirror/activity/traffic-history.ts'
 import { Transfers } from '../mirror/activity/transfers.ts'
 import { UploadRate } from '../mirror/activity/upload-rate.ts'
@@ -86,7 +87,11 @@ export function createActivity(options: ActivityOptions): Activity {
       count,
     }),
   )
-  const persistence = persistTraffic(history, dataDir, log)
+  const unfinished: UnfinishedPulls = {
+    list: () => savedPulls(pullLog, offerFilter(options.config())),
+    restore: (pulls) => pullLog.restore(restoredPulls(pulls, clock.wallMs())),
+  }
+  const persistence = persistTraffic(history, unfinished, dataDir, log)
   const ownLoad = (withHealth: boolean) => ({
     lastHour: history.sum(lastHourSlots),
     uploadBytesPerSecond: rate.perSecond(),
@@ -126,10 +131,14 @@ export function createActivity(options: ActivityOptions): Activity {
     return report
   }
 
-  function mayEndUnseen({ registry, repository, reference: tag }: PulledName): boolean {
+  function mayEndUnseen(name: PulledName, { startedAtMs, durationMs }: RequestReport): boolean {
+    const { registry, repository, reference: tag } = name
     const network = options.network()
     if (network === undefined) return true
-    if (upstream.unreachable().some((one) => one.registry === registry)) return false
+    const { state, since = '' } = upstream.health.list().find((one) => one.registry === registry) ?? {}
+    // The pull may have succeeded before a later outage. The pull's own check ends shortly after its request at the latest.
+    if (state === 'down' && Date.parse(since) <= startedAtMs + durationMs + probeWaitMs) return false
+    if (pullLog.hasRemovedSince(name, startedAtMs)) return true
     const builds = isDigest(tag) ? [tag] : network.tags.builds.held({ registry, repository, tag })
     // A kept copy does not count, because a pull that uses it still stores an image.
     return builds.some((digest) => pullLog.isInImage(digest))

@@ -2,24 +2,29 @@ import { rightsOf } from '../../base/core/client.ts'
 import type { ListedDownload, StoreBlob, StoreChange, StoreImage } from '../../base/core/content-store.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import { type ContentRequest, isMiss, type RequestReport } from '../../base/core/lookup.ts'
+import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { isTag, parseStoredName } from '../../base/core/reference.ts'
 import { addedBy, imageKey, StoreView } from '../../base/core/store-view.ts'
 import {
   imageName,
   isStored,
+  isUnfinished,
   type PartDownload,
   type PullPart,
   type PullRecord,
   PullSummary,
   type TrackedRequest,
 } from './pull-record.ts'
+import { RegistryDownloads } from './registry-downloads.ts'
 import { isTestRequest } from './traffic.ts'
 
 /** A pull has paused or ended after this long without a request. */
 const quietMs = 5000
 /** Content that reaches the store later than this after a pull's last request does not belong to that pull. */
 export const maxPullMs = 3_600_000
+/** The downloads of a killed containerd look open, so a restored pull ends after this long without progress. */
+const restoredIdleMs = 120_000
 export const pullLogLimits = { pulls: 512, parts: 4096, partsPerPull: 512 } as const
 
 /** Is called after the log has recorded the event. */
@@ -41,9 +46,12 @@ export class PullLog {
   /** The local store, without kept copies. */
   readonly store = new StoreView()
   readonly #clock: Clock
+  readonly #downloads: RegistryDownloads
   readonly #listeners: PullListener[] = []
   /** The running requests, by thread and `RequestReport.running`. */
   readonly #threads = new Map<string, Map<string | undefined, TrackedRequest>>()
+  /** The wall-clock time at which each repository last lost an image. */
+  readonly #removals = createLru<string, number>(pullLogLimits.pulls)
   /** Oldest first. */
   #pulls: PullRecord[] = []
   #inImages: ReadonlySet<Digest> | undefined
@@ -51,6 +59,9 @@ export class PullLog {
 
   constructor(clock: Clock) {
     this.#clock = clock
+    this.#downloads = new RegistryDownloads(clock, (download, newBytes) => {
+      for (const one of this.#listeners) one.downloaded?.(download, newBytes)
+    })
   }
 
   subscribe(listener: PullListener): void {
@@ -59,6 +70,12 @@ export class PullLog {
 
   pulls(): readonly PullRecord[] {
     return this.#pulls
+  }
+
+  /** Adds the pulls of an earlier run. Call it before the first request, and before the store's first listing. */
+  restore(pulls: readonly Omit<PullRecord, 'id' | 'lastMs'>[]): void {
+    const lastMs = this.#clock.monotonicMs()
+    for (const pull of pulls) this.#pulls.push({ id: ++this.#lastId, lastMs, ...pull })
   }
 
   /** The parts with this tag or digest, in any repository. */
@@ -79,6 +96,11 @@ export class PullLog {
   isInImage(digest: Digest): boolean {
     this.#inImages ??= this.store.reach(this.store.images.values().map(({ target }) => target))
     return this.#inImages.has(digest)
+  }
+
+  /** Whether the store has lost an image of the repository since that wall-clock time. */
+  hasRemovedSince(repository: Pick<PullRecord, 'registry' | 'repository'>, sinceMs: number): boolean {
+    return (this.#removals.peek(imageName(repository)) ?? -Infinity) >= sinceMs
   }
 
   /** Replaces the running requests of one thread. */
@@ -111,7 +133,12 @@ export class PullLog {
       for (const { digest, sizeBytes } of blobs)
         for (const pull of this.#pulls) this.#blobStored(pull, digest, sizeBytes)
     }
+    const before = change.type === 'snapshot' ? [...this.store.images.values()] : []
     this.store.apply(change)
+    for (const { namespace, name } of change.type === 'image-deleted' ? [change] : before) {
+      const removed = this.store.images.has(imageKey(namespace, name)) ? undefined : parseStoredName(name)
+      if (removed !== undefined) this.#removals.set(imageName(removed), this.#clock.wallMs())
+    }
     this.#inImages = undefined
     for (const one of this.#listeners) one.stored?.(change, newBlobs)
   }
@@ -119,6 +146,7 @@ export class PullLog {
   /** Whether a download from the registry may be running. Only the store shows its progress. */
   needsDownloads(): boolean {
     const nowMs = this.#clock.wallMs()
+    if (this.#pulls.some((pull) => pull.isRestored && isUnfinished(pull))) return true
     return this.#parts().some(
       ({ download: { fromRegistry: one } }) =>
         one !== undefined && (one.isOpen || nowMs - one.changedMs < quietMs),
@@ -127,22 +155,19 @@ export class PullLog {
 
   /** Records the store's running downloads. */
   downloading(downloads: readonly ListedDownload[]): void {
-    const reached = new Map<string, number>(
-      downloads.map(({ digest, reachedBytes }) => [digest, reachedBytes]),
-    )
-    for (const { target, download } of this.#parts()) {
-      if (download.fromRegistry !== undefined) download.fromRegistry.isOpen = reached.has(target)
-      this.#reach(download, reached.get(target) ?? 0)
-    }
+    this.#downloads.listed(this.#parts(), downloads)
   }
 
   /** Notices the pulls that have paused, and forgets old ones. Call this periodically. */
   sweep(): void {
     const nowMs = this.#clock.monotonicMs()
     for (const pull of this.#pulls) if (nowMs - pull.lastMs >= quietMs) this.#pause(pull)
-    this.#pulls = this.#pulls.filter(
-      (pull) =>
-        pull.summary !== undefined || (pull.parts.size > 0 && this.isRecent(pull)) || isUnfinished(pull),
+    const hasProgressed = ({ download: { grownMs = 0 } }: PullPart) =>
+      this.#clock.wallMs() - grownMs < restoredIdleMs
+    this.#pulls = this.#pulls.filter((pull) =>
+      pull.isRestored
+        ? pull.parts.values().some(hasProgressed)
+        : pull.summary !== undefined || (pull.parts.size > 0 && this.isRecent(pull)) || isUnfinished(pull),
     )
   }
 
@@ -150,20 +175,12 @@ export class PullLog {
     return this.#pulls.values().flatMap(({ parts }) => parts.values())
   }
 
-  #reach(download: PartDownload, reachedBytes: number): void {
-    const { fromRegistry } = download
-    if (fromRegistry === undefined || reachedBytes <= fromRegistry.reachedBytes) return
-    const newBytes = reachedBytes - fromRegistry.reachedBytes
-    Object.assign(fromRegistry, { reachedBytes, changedMs: this.#clock.wallMs() })
-    for (const one of this.#listeners) one.downloaded?.(download, newBytes)
-  }
-
   #blobStored(pull: PullRecord, digest: Digest, sizeBytes: number): void {
     const part = pull.parts.get(digest)
     if (part === undefined) return
     part.arrival = { sizeBytes, afterId: this.#lastId }
     if (!this.isRecent(pull) && !part.download.fromRegistry?.isOpen) return
-    this.#reach(part.download, sizeBytes)
+    this.#downloads.reach(part.download, sizeBytes)
     part.download.fromRegistry = undefined
   }
 
@@ -191,8 +208,10 @@ export class PullLog {
     const newBytes = report.bytes - (earlier?.report.bytes ?? 0)
     const request = Object.assign(earlier ?? this.#begin(report), { report, isRunning })
     const { pull, part } = request
+    if (newBytes > 0 && !isMiss(report)) request.servedMs = this.#clock.wallMs()
     if (pull !== undefined && part !== undefined) {
       pull.lastMs = this.#clock.monotonicMs()
+      pull.isRestored = false
       pull.summary ??= new PullSummary()
       this.#update(part, request)
       if (!isRunning && part.kind === 'manifests' && isFromContainerd(report)) {
@@ -208,24 +227,13 @@ export class PullLog {
   #update(part: PullPart, request: TrackedRequest): void {
     const { report } = request
     if (!isFromContainerd(report) || report.lazy || (part.kind === 'blobs' && report.method !== 'GET')) return
-    if (report.method === 'GET' && !isTestRequest(report)) this.#followSource(part.download, report)
+    if (report.method === 'GET' && !isTestRequest(report)) this.#downloads.requested(part.download, report)
     // Threads report in batches, so a request can arrive after the one that resumed it.
     if (report.startedAtMs < (part.request?.report.startedAtMs ?? 0) && !request.isRunning) return
     part.isName = report.method === 'HEAD' || (part.isName && !part.isStored)
     part.isStored = false
     part.request = request
     part.activeMs = this.#clock.wallMs()
-  }
-
-  /** A request ends the download before it, and its offset shows how far that one has come. */
-  #followSource(download: PartDownload, report: RequestReport): void {
-    const { startedAtMs, offset = 0 } = report
-    if (startedAtMs < download.requestedMs) return
-    this.#reach(download, offset)
-    download.requestedMs = startedAtMs
-    download.fromRegistry = isMiss(report)
-      ? { startBytes: offset, reachedBytes: offset, changedMs: this.#clock.wallMs(), isOpen: false }
-      : undefined
   }
 
   #begin(report: RequestReport): TrackedRequest {
@@ -326,11 +334,3 @@ function repeatsName({ parts }: PullRecord, target: string, { startedAtMs }: Req
 
 /** Starling's own commands send an ID, and may store nothing. */
 const isFromContainerd = ({ registry, id }: RequestReport) => registry !== undefined && id === undefined
-
-/**
- * Starling sees no further request while containerd downloads a part from the registry. A pull without recent requests may therefore
- * still be running.
- */
-const isUnfinished = (pull: PullRecord) =>
-  !isStored(pull) &&
-  pull.parts.values().some(({ kind, request }) => kind === 'blobs' && request !== undefined)

@@ -12,6 +12,8 @@ export interface TrackedRequest {
   /** The latest report. */
   report: RequestReport
   isRunning: boolean
+  /** The wall-clock time at which the mirror last sent content for it. */
+  servedMs?: number
   /** Both are undefined for a request of another node, and for one without content. */
   readonly pull: PullRecord | undefined
   readonly part: PullPart | undefined
@@ -47,6 +49,8 @@ export interface RegistryDownload {
   reachedBytes: number
   /** The wall-clock time at which it began or last grew. */
   changedMs: number
+  /** The longest time that it has needed to grow. Undefined until it has grown, and once it is complete. */
+  longestPauseMs?: number | undefined
   /** The store has listed it the last time. */
   isOpen: boolean
 }
@@ -55,6 +59,8 @@ export interface RegistryDownload {
 export interface PartDownload {
   /** The start of containerd's latest request for it. */
   requestedMs: number
+  /** The wall-clock time at which bytes last arrived from the registry. Unlike `fromRegistry`, it outlasts the download. */
+  grownMs?: number
   /** Set from a declined request until the next one, or until the blob is stored. */
   fromRegistry?: RegistryDownload | undefined
   /** The bytes that were served in an outage. They count only once their image is stored. */
@@ -106,10 +112,20 @@ export interface PullRecord {
   readonly parts: Map<string, PullPart>
   /** Undefined while the pull sends no requests. */
   summary: PullSummary | undefined
+  /** It began before Starling's restart, and has sent no request since. It may have ended with containerd's own restart. */
+  isRestored?: boolean
 }
 
 /** Whether an image was stored after the pull had requested its name or manifest. */
 export const isStored = ({ parts }: PullRecord): boolean => parts.values().some((part) => part.isStored)
+
+/**
+ * Starling sees no further request while containerd downloads a part from the registry. A pull without recent requests may therefore
+ * still be running.
+ */
+export const isUnfinished = (pull: PullRecord): boolean =>
+  !isStored(pull) &&
+  pull.parts.values().some(({ kind, request }) => kind === 'blobs' && request !== undefined)
 
 /** Spells a tag or digest as containerd names its image. */
 export function imageName(

@@ -69,19 +69,66 @@ describe('a pull waits for its registry', () => {
     }
   })
 
-  it('while its download stalls, unless a peer serves another layer', () => {
-    const { pulls, begin, request, reach, waitsAfter } = node()
-    request(tag)
-    request(declined)
-    reach(100)
-    assert.deepEqual([waitsAfter(59_000), waitsAfter(1_000)], [[], listed])
+  const other = { path: `/v2/team/app/blobs/${fakeDigest('other')}` }
+
+  /** A download from the registry, which has grown once after each pause. */
+  function downloading(...pausesMs: number[]) {
+    const one = node()
+    one.request(tag)
+    one.request(declined)
+    one.reach(0)
+    for (const [index, pauseMs] of pausesMs.entries()) {
+      one.clock.pass(pauseMs)
+      one.reach(100 * (index + 1))
+    }
+    return one
+  }
+
+  it('once its download has paused for much longer than before', () => {
+    for (const [pausesMs, limitMs] of [
+      [[], 60_000],
+      [[1_000, 1_000], 15_000],
+      [[10_000, 1_000], 40_000],
+      [[50_000], 60_000],
+    ] as const) {
+      const { pulls, waitsAfter } = downloading(...pausesMs)
+      assert.deepEqual([waitsAfter(limitMs - 1_000), waitsAfter(1_100)], [[], listed], `${pausesMs}`)
+      pulls.downloading([])
+      assert.deepEqual(waitsAfter(60_000), [])
+    }
+  })
+
+  it('until its download grows again, and not already when containerd resumes it', () => {
+    const { request, reach, waitsAfter } = downloading(1_000)
+    assert.deepEqual(waitsAfter(15_000), listed)
+    request({ ...declined, offset: 150 })
+    assert.deepEqual(waitsAfter(0), listed)
     reach(200)
-    assert.deepEqual([waitsAfter(0), waitsAfter(60_000)], [[], listed])
-    begin({ path: `/v2/team/app/blobs/${fakeDigest('other')}` })
-    assert.deepEqual(waitsAfter(60_000), [])
-    pulls.answering('1', [])
-    pulls.downloading([])
-    assert.deepEqual(waitsAfter(60_000), [])
+    assert.deepEqual(waitsAfter(0), [])
+  })
+
+  it('but not at the start of a retry, or while the disk delays a complete download', () => {
+    const [retried, complete] = [downloading(1_000), downloading(1_000)]
+    retried.clock.pass(15_000)
+    retried.request(declined)
+    retried.reach(0)
+    complete.reach(1000)
+    assert.deepEqual([retried.waitsAfter(30_000), complete.waitsAfter(30_000)], [[], []])
+  })
+
+  it('but not while a peer sends another layer, or occupies the slot of a download that has not begun', () => {
+    const { begin, waitsAfter } = downloading(1_000)
+    for (const [bytes, expected] of [
+      [1, []],
+      [2, []],
+      [2, listed],
+    ] as const) {
+      begin({ ...other, bytes })
+      assert.deepEqual(waitsAfter(10_000), expected)
+    }
+    const queued = downloading()
+    queued.begin(other)
+    assert.deepEqual(queued.waitsAfter(120_000), [])
   })
 })
 
@@ -122,4 +169,19 @@ describe('a failed pull has resumed', () => {
     request(declined)
     assert.equal(resumed(), false)
   })
+})
+
+it('the log knows since when a repository has lost an image, by an event or by a listing', () => {
+  const image = { namespace: 'k8s.io', name: 'registry.test/team/app:1', target: digest }
+  const listing = (...images: (typeof image)[]) => ({ type: 'snapshot', images, blobs: [] }) as const
+  for (const removal of [{ type: 'image-deleted', ...image } as const, listing()]) {
+    const { clock, pulls } = node()
+    for (const change of [listing(image), listing(image)]) pulls.stored(change)
+    const nowMs = clock.wallMs()
+    assert.equal(pulls.hasRemovedSince(name, nowMs), false)
+    pulls.stored(removal)
+    assert.equal(pulls.hasRemovedSince(name, nowMs), true)
+    assert.equal(pulls.hasRemovedSince(name, nowMs + 1), false)
+    assert.equal(pulls.hasRemovedSince({ ...name, repository: 'other' }, nowMs), false)
+  }
 })

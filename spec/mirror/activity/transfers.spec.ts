@@ -129,7 +129,7 @@ describe('the traffic of a node', () => {
     const runAfter = async (minutes: number) => {
       clock.pass(minutes * 60_000)
       const history = new TrafficHistory(clock)
-      const file = persistTraffic(history, folder.path, recordingLog())
+      const file = persistTraffic(history, { list: () => [], restore() {} }, folder.path, recordingLog())
       await file.start()
       history.add('peers', 10)
       await file.stop()
