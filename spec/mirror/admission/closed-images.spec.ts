@@ -83,6 +83,8 @@ for (const audience of ['namespaces', 'all'])
       [standing('import-not-shared'), isForAll ? 'unproven' : 'confirmed'],
       [standing('hosts-unknown', { hosts: 'unknown' }), 'unproven'],
       [standing('public', { hosts: 'unknown' }), 'confirmed'],
+      [{ ...standing('hosts-unknown', { hosts: 'unknown' }), isDeclared: true }, 'declared'],
+      [{ ...hasNextSecret, clients: { waiting: [], haveSeveralSecrets: true } }, 'confirmed'],
       [{ hasNeverResponded: true }, 'unproven'],
       [neverResponded, 'confirmed'],
       [{ ...neverResponded, listsPods: false }, isForAll ? 'unproven' : 'no-pod'],
@@ -130,4 +132,99 @@ it("a node's tag does not go back, and the decision names the pod that has run o
     state: 'older-build',
     pod: 'shop/api',
   })
+})
+
+it("any pod gets the cluster's build only with the audience all, and the decision then names no namespace", () => {
+  const clusterBuild = fakeDigest('newer')
+  const served = { state: 'served', proof: 'confirmed' }
+  assert.deepEqual(
+    ['all', 'namespaces'].map((audience) => decisionOn({ audience, clusterBuild })),
+    [
+      { ...served, digest: clusterBuild, namespaces: [] },
+      { ...served, digest: build.digest, namespaces: ['shop'] },
+    ],
+  )
+  assert.equal(decide({ audience: 'all', users: [] }), 'confirmed')
+})
+
+it('a namespace gets nothing through the record of an earlier one with its name', () => {
+  const pod = { pod: 'shop/api', waiter: 'shop/api' }
+  const users = (isVerified: boolean) => [
+    isVerified ? { ...pod, ran: [], wanted: [] } : { ...pod, ran: [build], wanted: [build], newest: build },
+  ]
+  assert.deepEqual(decisionOn({ audience: 'namespaces', users }), { state: 'no-pod', lacks: 'record' })
+})
+
+it('a declaration applies at the first entry once the pull has failed for every waiting pod', () => {
+  const clients = { waiting: ['shop/api'], haveAllFailed: true }
+  assert.equal(
+    decide({ audience: 'namespaces', ...up, isDeclared: true, entry: 'first', clients }),
+    'declared',
+  )
+})
+
+it('no user is identified while the kubelet has further credentials to try', () => {
+  const users = (isVerified: boolean) => {
+    assert.equal(isVerified, false)
+    return [{ pod: 'shop/api', waiter: 'shop/api', ran: [build], wanted: [build], newest: build }]
+  }
+  assert.equal(decide({ audience: 'namespaces', ...hasNextSecret, users }), 'untried')
+})
+
+describe('an attempt without credentials, whose pod names a secret,', () => {
+  const clients = { waiting: ['shop/api'], secret: 'shop/pull' }
+  for (const [known, expected] of [
+    [{}, 'no-credentials'],
+    [{ hasCredentials: true }, 'confirmed'],
+    [{ hasNodeCredentials: true }, 'confirmed'],
+    [{ isDeclared: true }, 'declared'],
+    [{ audience: 'all' }, 'confirmed'],
+    [standing('public'), 'confirmed'],
+    [standing('private', { withdrawal: 'refused' }), 'confirmed'],
+  ] as const)
+    it(`is ${expected} with ${JSON.stringify(known)}`, () =>
+      assert.equal(decide({ audience: 'namespaces', clients, ...known }), expected))
+})
+
+describe("the build for a node's users", () => {
+  const other = (name: string, more: object) => ({ ...build, digest: fakeDigest(name), ...more })
+  const older = other('older', { taggedMs: 0 })
+  const shop = { pod: 'shop/api', waiter: 'shop/api', ran: [build], wanted: [build], newest: build }
+  const bank = (ran: object[], more = {}) => ({ pod: 'bank/api', ran, wanted: [], ...more })
+  const waitsForOlder = bank([older], { waiter: 'bank/api', wanted: [older] })
+  const wasPublic = { ...build, isPrivate: false }
+  const refresh = { clients: { waiting: ['shop/api'], isRefresh: true } }
+  for (const [situation, known, expected] of [
+    ['another has run nothing', { users: [shop, bank([])] }, 'no-record'],
+    ['another has run a private build', { users: [shop, bank([older])] }, 'confirmed'],
+    [
+      'another has run a public build',
+      { users: [shop, bank([other('a', { isPrivate: false })])] },
+      'no-record',
+    ],
+    [
+      'another has run a withdrawn build',
+      { users: [shop, bank([other('a', { isWithdrawn: true })])] },
+      'no-record',
+    ],
+    ['another has run the same public build', { users: [shop, bank([wasPublic])] }, 'confirmed'],
+    ['another waits for an older build', { users: [shop, waitsForOlder] }, 'other-build'],
+    [
+      'another waits for this build too',
+      { users: [shop, { ...waitsForOlder, wanted: [older, build] }] },
+      'confirmed',
+    ],
+    ['that build is public', { users: [{ ...shop, newest: wasPublic }, waitsForOlder] }, 'confirmed'],
+    ['a refresh concerns a user that has not run it', { ...refresh, users: [shop, bank([older])] }, 'no-pod'],
+    ['a refresh concerns only users that have run it', refresh, 'confirmed'],
+    ['the node has an older build', { ownBuilds: [older] }, 'confirmed'],
+  ] as const)
+    it(`is ${expected} if ${situation}`, () =>
+      assert.equal(decide({ audience: 'namespaces', ...known }), expected))
+
+  it('is missing, and not the record, if no node serves what the user has run', () =>
+    assert.deepEqual(decisionOn({ audience: 'namespaces', users: [{ ...shop, newest: undefined }] }), {
+      state: 'no-pod',
+      lacks: 'build',
+    }))
 })
