@@ -171,6 +171,11 @@ it('no user is identified while the kubelet has further credentials to try', () 
   assert.equal(decide({ audience: 'namespaces', ...hasNextSecret, users }), 'untried')
 })
 
+it('a pod that names no secret gets no test for credentials', () => {
+  const hasCredentials = () => assert.fail('containerd was challenged')
+  assert.equal(decide({ audience: 'namespaces', hasCredentials }), 'confirmed')
+})
+
 describe('an attempt without credentials, whose pod names a secret,', () => {
   const clients = { waiting: ['shop/api'], secret: 'shop/pull' }
   for (const [known, expected] of [
@@ -214,6 +219,7 @@ describe("the build for a node's users", () => {
       { users: [shop, { ...waitsForOlder, wanted: [older, build] }] },
       'confirmed',
     ],
+    ['a third user does not wait', { users: [bank([build]), shop, waitsForOlder] }, 'other-build'],
     ['that build is public', { users: [{ ...shop, newest: wasPublic }, waitsForOlder] }, 'confirmed'],
     ['a refresh concerns a user that has not run it', { ...refresh, users: [shop, bank([older])] }, 'no-pod'],
     ['a refresh concerns only users that have run it', refresh, 'confirmed'],
