@@ -162,18 +162,34 @@ describe('a rehearsal with real kubelets', { skip: 'missing' in programs && prog
     for (const node of nodes)
       await node.type('cp', `${cluster.dir}/ca.crt`, '/etc/ssl/certs/ca-certificates.crt')
     await provideStarling(cluster)
-    await installChart(cluster, '--set=kubeletDir=/var/lib/kubelet')
+    await installChart(cluster, `--set=skippedNodes={${nodes[2].name}}`)
     for (const namespace of ['shop', 'bank', 'guest']) {
       await kubectl('create', 'namespace', namespace)
       const secret = namespace === 'guest' ? { ...pullSecret, password: 'wrong' } : pullSecret
       const stringData = { '.dockerconfigjson': JSON.stringify({ auths: { [privateHost]: secret } }) }
       await pods.apply(namespace, 'Secret', 'pull', { type: 'kubernetes.io/dockerconfigjson', stringData })
     }
-    await allShare(cluster)
+    await allShare({ ...cluster, machines: nodes.slice(0, 2) })
   })
   after(() => cluster?.[Symbol.asyncDispose]())
 
+  it("exits with 0 without the kubelet's records, and reports an excluded node once", async (test) => {
+    assert.match(
+      await shell('kubectl starling rehearse'),
+      /^1 workload on 2 nodes: 0 would start, 0 would fail, 0 unknown, 1 not checked$/m,
+    )
+    await applyAll(['shop/web', 'shop/api'].map(manifestOf))
+    const output = await failingOutput(shell, 'kubectl starling rehearse')
+    test.diagnostic(output)
+    assert.equal(output.match(/excluded from Starling/g)?.length, 1)
+    assert.equal(codesOf(await rehearse(), 'shop/web'), 'no-holder no-holder excluded')
+    await kubectl('delete', 'deployments,cronjobs', '--all', '-n', 'shop')
+  })
+
   it("passes Starling's own pod, whose image was preloaded", async () => {
+    await installChart(cluster, '--set=kubeletDir=/var/lib/kubelet')
+    await kubectl('rollout', 'status', 'daemonset/starling', ...inStarling, '--timeout=5m')
+    await allShare(cluster)
     assert.match(
       await shell('kubectl starling rehearse'),
       /^1 workload on 3 nodes: 1 would start, 0 would fail, 0 unknown$/m,

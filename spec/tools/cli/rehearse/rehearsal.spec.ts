@@ -7,6 +7,7 @@ import type {
   RehearsedPull,
 } from '../../../../lib/base/core/rehearsal.ts'
 import type { RehearsalReport } from '../../../../lib/tools/cli/plugin/rehearse/plan/report.ts'
+import type { RehearsedWorkload } from '../../../../lib/tools/cli/plugin/rehearse/plan/workloads.ts'
 import {
   exitCodeOfReport,
   type RehearsedCluster,
@@ -147,6 +148,24 @@ describe('a rehearsal', () => {
     assert.match(String(await resultsWith(true)), /^unknown .*,unknown /)
   })
 
+  it("fails Starling's own pod despite a boot entry if no peer would serve it, and names the fix of each cause", async () => {
+    const { workloads } = await rehearseIn({
+      workloads: [starling(), workload('starling', 'Always', { isStarling: true })],
+      query: responding(() => refused, true),
+    })
+    const [absent, always] = workloads.map(
+      ({ problems: [one] }) => `${one?.outcome} ${one?.reason} ${one?.fix}`,
+    )
+    assert.match(String(absent), /^fails .*lacks the image.* export /)
+    assert.match(String(always), /^fails .*is Always.* IfNotPresent/)
+  })
+
+  it('queries a pod without pull secrets as one that has the credentials that it needs', async () => {
+    const query = responding(({ hasCredentials }) => (hasCredentials ? {} : refused))
+    const workloads = [workload('app', 'Always', { pullSecrets: [] })]
+    assert.deepEqual(resultsOf(await rehearseIn({ workloads, query })), ['starts'])
+  })
+
   it('never pulls for the policy Never', async () => {
     const query = responding((_, node) => (node === 'holder' ? { record: { state: 'none' } } : {}))
     const report = await rehearseIn({
@@ -181,6 +200,23 @@ describe('a rehearsal', () => {
     )
     const report = await rehearseIn({ nodes: nodesNamed('cached', 'empty'), workloads, query })
     assert.deepEqual(resultsOf(report), ['fails private@empty', 'fails blocked-by-pod@empty'])
+  })
+
+  it('promises no pull that a pod with an uncertain result could block', async () => {
+    const guest = (pullPolicy: string, namespace: string) => workload('app', pullPolicy, { namespace })
+    const resultWith = async (...guests: RehearsedWorkload[]) => {
+      const query = responding(({ namespace }) =>
+        namespace === 'shop'
+          ? { blockedBy: [...guests.keys()] }
+          : { ...refused, record: { state: 'unmounted' } },
+      )
+      return resultsOf(await rehearseIn({ workloads: [...guests, workload('app')], query })).at(-1)
+    }
+    assert.equal(await resultWith(guest('IfNotPresent', 'a')), 'unchecked blocked-by-pod@one')
+    assert.equal(
+      await resultWith(guest('IfNotPresent', 'a'), guest('Always', 'b')),
+      'fails blocked-by-pod@one',
+    )
   })
 
   it('passes no workload on a node that has not responded, and prints that node once', async () => {

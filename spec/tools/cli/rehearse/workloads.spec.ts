@@ -45,6 +45,15 @@ describe('the workloads of a rehearsal', () => {
       object('Job', 'done', templated('c'), undefined, {
         status: { conditions: [{ type: 'Complete', status: 'True' }] },
       }),
+      object('Job', 'failed', templated('c'), undefined, {
+        status: { conditions: [{ type: 'Failed', status: 'True' }] },
+      }),
+      object('Job', 'suspended', templated('c'), undefined, {
+        status: { conditions: [{ type: 'Suspended', status: 'True' }] },
+      }),
+      object('Pod', 'succeeded', podOf('e'), undefined, { status: { phase: 'Succeeded' } }),
+      object('ReplicaSet', 'own', { replicas: 0, ...templated('d') }),
+      object('StatefulSet', 'operated', { replicas: 0, ...templated('d') }, 'custom'),
       object('ReplicaSet', 'rollout-1', { replicas: 0, ...templated('d') }, 'custom'),
       object('ReplicaSet', 'rollout-2', { replicas: 1, ...templated('d') }, 'custom'),
       object('Pod', 'static', podOf('e'), 'node'),
@@ -60,8 +69,11 @@ describe('the workloads of a rehearsal', () => {
         'daemonset/starling*',
         'deployment/idle',
         'job/running',
+        'job/suspended',
         'pod/static',
+        'replicaset/own',
         'replicaset/rollout-2',
+        'statefulset/operated',
       ],
     )
   })
@@ -106,6 +118,12 @@ describe('the workloads of a rehearsal', () => {
       ])
       assert.deepEqual([old?.runsOn, current?.placement.nodeName], [['one'], ''])
     })
+
+  it("take a pod's sidecars for a Job, but not for a ReplicaSet, whose pod may have an earlier template", () => {
+    const imagesOf = (kind: string) =>
+      only(object(kind, 'app', templated('app:2')), object('Pod', 'pod', admitted, 'app')).images.length
+    assert.deepEqual(['Job', 'ReplicaSet'].map(imagesOf), [2, 1])
+  })
 
   it('have the secrets of their service account only if a new pod would get them', () => {
     const account = { ...object('ServiceAccount', 'default', {}), imagePullSecrets: [{ name: 'shared' }] }
@@ -163,7 +181,14 @@ describe('the eligible nodes', () => {
       'small large',
     ],
     [affinity(where('zone', 'In', 'a'), where('cores', 'Gt', '8')), 'small large'],
+    [
+      { tolerations: [{ key: 'team', operator: 'Equal', value: 'db', effect: 'NoExecute' }] },
+      'small large tainted',
+    ],
     [affinity(where('zone', 'NotIn', 'a')), 'large'],
+    [affinity(where('cores', 'Gt', '8')), 'large'],
+    [affinity(where('zone', 'Exists')), 'small large'],
+    [affinity(where('gpu', 'DoesNotExist')), 'small large'],
     [affinity(where('cores', 'Lt', '8'), where('zone', 'Lt', '8')), 'small'],
     [affinity(where('constructor', 'Exists'), where('zone', 'DoesNotExist'), {}), ''],
     [affinity({ matchFields: [{ key: 'metadata.name', operator: 'In', values: ['large'] }] }), 'large'],
@@ -173,9 +198,21 @@ describe('the eligible nodes', () => {
       assert.equal(namesFor(object('Deployment', 'app', templated('a', spec))), expected)
     })
 
+  it('include a node without a pod network only for a DaemonSet in the host network', () => {
+    const taints = [{ key: 'node.kubernetes.io/network-unavailable', effect: 'NoSchedule' }]
+    const isEligible = (hostNetwork: boolean) =>
+      eligibilityOf(only(object('DaemonSet', 'app', templated('a', { hostNetwork }))))({
+        metadata: { name: 'new' },
+        spec: { taints },
+      })
+    assert.deepEqual([true, false].map(isEligible), [true, false])
+  })
+
   it('include a cordoned node for a DaemonSet, and for a pod that runs there', () => {
     assert.equal(namesFor(object('DaemonSet', 'app', templated('a'))), 'small large cordoned')
     const pod = object('Pod', 'pod', podOf('a', { nodeName: 'cordoned' }), 'app')
     assert.equal(namesFor(object('Job', 'app', templated('a')), pod), 'small large cordoned')
+    const ended = { ...pod, status: { phase: 'Failed' } }
+    assert.equal(namesFor(object('Job', 'app', templated('a')), ended), 'small large')
   })
 })

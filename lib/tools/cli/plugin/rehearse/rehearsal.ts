@@ -16,6 +16,7 @@ import { eligibilityOf } from './plan/eligibility.ts'
 import type { ClusterLookups } from './plan/kubelet.ts'
 import type { ListedNode } from './plan/objects.ts'
 import {
+  obstacleOutcomes,
   podlessCodes,
   type RehearsalReport,
   reportOf,
@@ -26,8 +27,8 @@ import { type HasSecret, judgeStart, queriesOf, type RehearsedNode } from './pla
 import { type RehearsedWorkload, titleOf } from './plan/workloads.ts'
 import { readData } from './read-data.ts'
 
-/** Each is one kubectl process, which mostly waits. */
-const concurrentNodes = 25
+/** Each is one kubectl process, which waits for several seconds while its node probes the peers. */
+const concurrentNodes = 50
 
 export interface NodeResponse {
   /** In the order of the queries. */
@@ -146,25 +147,28 @@ async function judgeNode(
   const findings = await judge(alone)
   if (!reports.some(({ blockedBy }) => blockedBy?.length)) return findings
   // A pod blocks other pulls only if it waits, and the node cannot know whether the kubelet's cache starts it.
-  const waiting = new Map(
-    findings.flatMap(({ workload, image, obstacle }) =>
-      obstacle.outcome === 'fails'
-        ? queriesOf(workload, image, cluster.hasSecret).map((one) => [keyOf(one), workload] as const)
-        : [],
+  const waiting = Map.groupBy(
+    findings.flatMap((finding) =>
+      queriesOf(finding.workload, finding.image, cluster.hasSecret).map((query) => ({ ...finding, query })),
     ),
+    ({ query }) => keyOf(query),
   )
   return judge({
     ...alone,
     reportOf(query) {
       const report = alone.reportOf(query)
-      const [blocker] = (report.blockedBy ?? []).flatMap((index) => waiting.get(keys[index] ?? '') ?? [])
+      const blockers = (report.blockedBy ?? []).flatMap((index) => waiting.get(keys[index] ?? '') ?? [])
+      const [blocker] = blockers.sort((a, b) => rankOf(a) - rankOf(b))
       return blocker === undefined ? report : { ...report, obstacle: report.obstacle ?? blockedBy(blocker) }
     },
   })
 }
 
-const blockedBy = (workload: RehearsedWorkload): StartObstacle => ({
-  outcome: 'fails',
+const rankOf = ({ obstacle }: StartFinding) => obstacleOutcomes.indexOf(obstacle.outcome)
+
+/** The result is as certain as the wait of the blocking pod. */
+const blockedBy = ({ workload, obstacle }: StartFinding): StartObstacle => ({
+  outcome: obstacle.outcome,
   code: 'blocked-by-pod',
   reason: `the node does not serve this private image while a pod of ${titleOf(workload)} waits for it there`,
   fix: 'fix that workload, or scale it down in an outage',
