@@ -98,7 +98,10 @@ export function createPredictions(options: PredictionsOptions) {
     const { begin } = createReferences({
       ...options,
       // The name is the pod's own, before any rewrite.
-      tagRules: (one) => ({ ...tagRules(one), originals: (asked) => [asked] }),
+      tagRules(one) {
+        const { originals: _, ...rules } = tagRules(one)
+        return rules
+      },
       access: {
         refusal: async (_, __, only) =>
           (await images.decide({ ...name, builds: only })).isOpen ? undefined : 'the image is private',
