@@ -21,7 +21,7 @@ const closed = (name: string) => `${privateHost}/team/${name}:1`
 const cached = { imagePullPolicy: 'IfNotPresent' }
 
 /**
- * Node 1 holds most images, and cannot reach the registry port of node 2. The containerd of node 3 ignores Starling. Each row has the
+ * Node 1 holds most images. No node can reach the registry port of node 2. The containerd of node 3 ignores Starling. Each row has the
  * problem's code on these nodes, or `starts`.
  */
 const workloads: Readonly<Record<string, { image: string; container?: object; spec?: object; is: string }>> =
@@ -228,10 +228,12 @@ describe('a rehearsal with real kubelets', { skip: 'missing' in programs && prog
     await applyAll(Object.keys(workloads).map(manifestOf))
     await third.type('sed', '-i', 's|/certs.d"|/other.d"|', '/etc/containerd/config.toml')
     await third.restart('containerd')
-    await first.type(
-      'nft',
-      `table inet drill { chain out { type filter hook output priority 0; ip daddr ${second.address} tcp dport 5002 drop; }; }`,
-    )
+    // A pod on node 2 would otherwise give node 3 a kept copy during the outage, from which node 1 could pull.
+    for (const node of [first, third])
+      await node.type(
+        'nft',
+        `table inet drill { chain out { type filter hook output priority 0; ip daddr ${second.address} tcp dport 5002 drop; }; }`,
+      )
 
     await eventually(async () => {
       report = await rehearse()
