@@ -33,7 +33,8 @@ import {
 } from './steps/protocol.ts'
 
 const maxMessageLength = 32 * 2 ** 20
-const concurrentNodes = 10
+/** Each is one kubectl process, which mostly waits. */
+const concurrentNodes = 25
 const exitTimeoutMs = 15_000
 /** These steps change nothing, so a command can skip their node sooner. */
 const idleTimeoutMsOf = (name: StepName) => (name === 'survey' || name === 'rehearse' ? 20_000 : 60_000)
