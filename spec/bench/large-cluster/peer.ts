@@ -167,10 +167,14 @@ export class SimulatedPeer implements AsyncDisposable {
 
   #registryApi(): HttpsServer {
     const { certPem: cert, keyPem: key } = this.inventory.credentials.serving
-    this.#https ??= createHttpsServer({ cert, key }, ({ url = '' }, response) => {
-      const found = this.inventory.document(/sha256:\w+/.exec(url)?.[0] ?? '')
-      const headers = found && { 'content-type': found.mediaType, 'content-length': found.size }
-      response.writeHead(found ? 200 : 404, headers).end(found?.text)
+    this.#https ??= createHttpsServer({ cert, key }, ({ method, url = '' }, response) => {
+      const digest = /sha256:\w+/.exec(url)?.[0] ?? ''
+      const found = this.inventory.document(digest)
+      // The other blobs have no content, so a peer only confirms them.
+      if (found === undefined && method !== 'HEAD') return void response.writeHead(404).end()
+      const { mediaType = 'application/octet-stream', size = 1000, text } = found ?? {}
+      const headers = { 'content-type': mediaType, 'content-length': size, 'docker-content-digest': digest }
+      response.writeHead(200, headers).end(text)
     })
     return this.#https
   }

@@ -83,6 +83,8 @@ export class FakeKubernetes {
   readonly crashing = new Map<string, 'until deleted' | 'always'>()
   /** Receives each command line of kubectl and Helm, and may throw or replace its output. */
   intercept: (line: string) => string | undefined = () => undefined
+  /** Receives the same lines, and lets each call take time. */
+  delay: ((line: string) => Promise<unknown>) | undefined
   readonly #setup: Setup
   /** A real DaemonSet gives the successor of a deleted pod another name. Here, the next lookup by name misses it. */
   readonly #replacedPods = new Set<string>()
@@ -120,7 +122,7 @@ export class FakeKubernetes {
   }
 
   /** Runs a command of `kubectl starling`. Its waits take no real time. */
-  async run(t: TestContext, ...args: readonly string[]) {
+  async run(t: Pick<TestContext, 'mock'>, ...args: readonly string[]) {
     const { main } = await import('../../../lib/tools/cli/plugin/main.ts')
     const [cluster, now] = [this, performance.now.bind(performance)]
     let waitedMs = 0
@@ -136,7 +138,9 @@ export class FakeKubernetes {
         ClusterTools.prototype,
         'run',
         async function (this: ClusterTools, program: string, args: readonly string[], more?: ToolOptions) {
-          const output = cluster.intercept([program, ...args.filter((arg) => !arg.startsWith('-'))].join(' '))
+          const line = [program, ...args.filter((arg) => !arg.startsWith('-'))].join(' ')
+          if (cluster.delay !== undefined) await cluster.delay(line)
+          const output = cluster.intercept(line)
           this.throwIfInterrupted()
           return output ?? cluster.#execute(program, args, more)
         },
