@@ -1,3 +1,5 @@
+import type { PullQuery, RehearsedPull } from '../../../../lib/base/core/rehearsal.ts'
+import type { RehearsalReport } from '../../../../lib/tools/cli/plugin/rehearse/plan/report.ts'
 import type { RehearsedWorkload } from '../../../../lib/tools/cli/plugin/rehearse/plan/workloads.ts'
 import {
   type RehearsalOptions,
@@ -51,3 +53,19 @@ export function rehearseIn(
     },
   )
 }
+
+export const refused = {
+  obstacle: { outcome: 'fails', code: 'private', reason: 'it is private', fix: 'run it' },
+} as const
+
+export const responding =
+  (
+    report: (pull: PullQuery, node: string) => RehearsedPull,
+    hasBootEntry = false,
+  ): RehearsedCluster['query'] =>
+  async (node, pulls) => ({ reports: pulls.map((pull) => report(pull, node)), hasBootEntry })
+
+export const resultsOf = ({ workloads }: RehearsalReport) =>
+  workloads.map(({ outcome, problems }) =>
+    [outcome, ...problems.map(({ code, nodes }) => `${code}@${nodes}`)].join(' '),
+  )
