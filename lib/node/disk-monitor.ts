@@ -21,6 +21,7 @@ import {
 } from '../images/copies/disk-watch.ts'
 import { mentions } from '../mirror/access/rules/pulling-pods.ts'
 import { isStored, type PullRecord } from '../mirror/activity/pull-record.ts'
+import { ReportBudget } from '../mirror/activity/report-budget.ts'
 
 const intervalMs = 15_000
 const listingMs = 2_000
@@ -47,6 +48,7 @@ export type DiskMonitor = ReturnType<typeof createDiskMonitor>
 
 export function createDiskMonitor(options: DiskMonitorOptions) {
   const { disks, deletesCopies, pulls, listPods, config, clock } = options
+  const budget = new ReportBudget(clock)
   let spaces: readonly DiskSpace[] = []
   let pods: readonly PodFacts[] = []
   let failures: readonly SpaceFailure[] = []
@@ -66,7 +68,8 @@ export function createDiskMonitor(options: DiskMonitorOptions) {
     await measure()
     // A large image can fail on a disk that looks healthy before and after.
     const isSuspect = imageDiskProblem() !== undefined || failures.length > 0 || pulls().some(isAbandoned)
-    pods = (isSuspect && listPods && (await upTo(listingMs, listPods(undefined, { mayBeStale: true })))) || []
+    if (isSuspect && budget.pauseMs(failures.length) > 0) return
+    pods = (isSuspect && listPods && (await upTo(listingMs, listPods(undefined, budget.begin())))) || []
     failures = spaceFailures(pods, failures)
   })
 

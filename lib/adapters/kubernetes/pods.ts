@@ -1,6 +1,7 @@
 import type { ListPods, PodFacts } from '../../base/core/pods.ts'
 import { shareReads } from '../../base/system/shared-reads.ts'
-import { type ApiClient, getJson } from './api-client.ts'
+import type { ApiClient } from './api-client.ts'
+import { type PodQuery, readPodList } from './pod-lists.ts'
 
 interface Container {
   readonly name: string
@@ -45,14 +46,12 @@ interface Pod {
 
 /** By default, a call is a consistent read, because a cached list could lack the pod that is pulling. */
 export function podLister(send: ApiClient, ownNode: string, signal: AbortSignal): ListPods {
-  const list = shareReads(async (path: string) =>
-    (await getJson<{ items: Pod[] }>(send, path, signal)).items.map(factsOf),
-  )
-  return async (only, { node = ownNode, mayBeStale } = {}) => {
-    const scope = only === undefined ? '' : `/namespaces/${encodeURIComponent(only.namespace)}`
-    const fieldSelector = `spec.nodeName=${node}${only === undefined ? '' : `,metadata.name=${only.name}`}`
-    const query = new URLSearchParams({ fieldSelector, ...(mayBeStale && { resourceVersion: '0' }) })
-    return [...(await list(`/api/v1${scope}/pods?${query}`))]
+  const list = shareReads((query: PodQuery) => readPodList(send, query, factsOf, signal))
+  return async (pod, { onResponse, ...options } = {}) => {
+    const only = pod && { namespace: pod.namespace, name: pod.name }
+    const { items, sizeBytes } = await list({ node: ownNode, only, ...options })
+    onResponse?.(sizeBytes)
+    return [...items]
   }
 }
 

@@ -35,19 +35,22 @@ export interface PodFacts {
   readonly pullErrors: readonly string[]
 }
 
-/** Use these options only for status reports. A decision on access to an image needs the current pods of this node. */
+export type PodName = Pick<PodFacts, 'namespace' | 'name'>
+
+/** A decision on access to an image needs the current, unfinished pods of this node, which are the default. */
 export interface ListingOptions {
   /** Lists the pods of the named node, instead of those of this node. */
   readonly node?: string
+  /** A node can have thousands of finished pods. So `finished` and `any` return only the first page, and a missing pod may still exist. */
+  readonly phase?: 'unfinished' | 'pending' | 'finished' | 'any'
   /** Lets the API server respond from its cache, which costs it less. */
   readonly mayBeStale?: true
+  /** Receives the number of bytes that the API server has sent. */
+  readonly onResponse?: (sizeBytes: number) => void
 }
 
-/** Lists this node's pods, or only the one with this name. Throws if the API server does not respond. */
-export type ListPods = (
-  only?: { readonly namespace: string; readonly name: string },
-  options?: ListingOptions,
-) => Promise<PodFacts[]>
+/** Lists this node's unfinished pods, or only the one with this name, in any phase. Throws if the API server does not respond. */
+export type ListPods = (only?: PodName, options?: ListingOptions) => Promise<PodFacts[]>
 
 /** Throws if the API server does not respond, or has no such namespace. */
 export type ReadNamespace = (name: string) => Promise<{ readonly createdMs: number }>

@@ -1,5 +1,6 @@
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http'
 import type { RequestOptions } from 'node:https'
+import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import { request as plainRequest } from './http.ts'
 import { TimeoutError } from './within.ts'
@@ -18,6 +19,8 @@ type Limit =
 export type HttpRequestOptions = Omit<RequestOptions, 'signal'> &
   Limit & {
     readonly body?: string | undefined
+    /** Receives the request's connection, which may be a reused one, or still connecting. */
+    readonly onSocket?: (socket: Socket) => void
     /** Returns headers that are bound to the TLS session. Nothing is sent before the server is verified. */
     readonly sessionHeaders?: ((socket: TLSSocket) => Record<string, string>) | undefined
   }
@@ -27,7 +30,7 @@ export type HttpRequestOptions = Omit<RequestOptions, 'signal'> &
  * @throws the system or TLS error of the connection, ABORT_ERR, or TimeoutError after `headTimeoutMs`
  */
 export function httpRequest(target: HttpTarget, options: HttpRequestOptions): Promise<IncomingMessage> {
-  const { body, headTimeoutMs, sessionHeaders, ...rest } = options
+  const { body, headTimeoutMs, onSocket, sessionHeaders, ...rest } = options
   const isPlain = target instanceof URL ? target.protocol === 'http:' : 'socketPath' in target
   // Commands that use only the ops socket do not pay for loading TLS.
   const request = isPlain ? plainRequest : process.getBuiltinModule('node:https').request
@@ -36,6 +39,7 @@ export function httpRequest(target: HttpTarget, options: HttpRequestOptions): Pr
     const outgoing = target instanceof URL ? request(target, rest) : request({ ...rest, ...target })
     // An aborted request also reports its error here, after the response.
     outgoing.on('error', reject).once('response', resolve)
+    if (onSocket !== undefined) outgoing.once('socket', onSocket)
     if (headTimeoutMs !== undefined) {
       timer = setTimeout(() => {
         // A request that is still waiting for a socket would report its destruction only later.

@@ -60,11 +60,13 @@ export class NodePods {
     const listed = unknown.length > 1 ? await this.#options.readPods() : undefined
     for (const pod of pods) {
       const { uid } = pod
+      const isRunning = byPod.get(uid)?.some(({ isEnded }) => !isEnded) === true
+      const isFinished = !isRunning && listed?.has(uid) === false
       const known: KnownPod = this.#known.get(uid) ?? {
-        spec: await this.#specOf(pod, listed),
+        spec: isFinished ? undefined : await this.#specOf(pod, listed),
         builds: new Map(),
       }
-      known.isRunning = byPod.get(uid)?.some(({ isEnded }) => !isEnded) === true
+      known.isRunning = isRunning
       this.#known.set(uid, known)
       if (known.spec === undefined) continue
       for (const { image } of byPod.get(uid) ?? [])

@@ -2,6 +2,8 @@
 
 import { hash } from 'node:crypto'
 import { type ApiClient, responseError } from '../../adapters/kubernetes/api-client.ts'
+import { readPodList } from '../../adapters/kubernetes/pod-lists.ts'
+import type { PodName } from '../../base/core/pods.ts'
 import type { WorkloadPod } from './plan/planner.ts'
 
 interface Container {
@@ -39,27 +41,16 @@ export interface PodSpecFacts extends Omit<WorkloadPod, 'builds' | 'snapshotter'
 }
 
 /**
- * Returns this node's pods by UID, or only the one with this name. A pod of no covered workload has the value undefined. The
+ * Returns this node's unfinished pods by UID, or only the one with this name. A pod of no covered workload has the value undefined. The
  * complete list comes from the API server's cache, so it may lack a new pod. Throws if the request fails.
  */
-export type ReadPods = (only?: {
-  readonly namespace: string
-  readonly name: string
-}) => Promise<Map<string, PodSpecFacts | undefined>>
+export type ReadPods = (only?: PodName) => Promise<Map<string, PodSpecFacts | undefined>>
 
 export function podReader(send: ApiClient, node: string, signal: AbortSignal): ReadPods {
+  const entryOf = (pod: Pod) => [pod.metadata.uid, specFactsOf(pod)] as const
   return async (only) => {
-    const onNode = `spec.nodeName=${node}`
-    const [path, query] = only
-      ? [
-          `namespaces/${encodeURIComponent(only.namespace)}/pods`,
-          { fieldSelector: `metadata.name=${only.name},${onNode}` },
-        ]
-      : ['pods', { fieldSelector: onNode, resourceVersion: '0' }]
-    const response = await send('GET', `/api/v1/${path}?${new URLSearchParams(query)}`, signal)
-    if (response.status !== 200) throw responseError(response)
-    const { items }: { items: Pod[] } = JSON.parse(response.text)
-    return new Map(items.map((pod) => [pod.metadata.uid, specFactsOf(pod)]))
+    const query = only ? { node, only } : ({ node, mayBeStale: true } as const)
+    return new Map((await readPodList(send, query, entryOf, signal)).items)
   }
 }
 

@@ -20,12 +20,17 @@ export async function pullersAmong(
   pods: readonly PodFacts[],
   name: PulledName,
   listSandboxes: () => Promise<readonly PodSandbox[]>,
+  listFinished: () => Promise<readonly PodFacts[]>,
 ): Promise<Pullers> {
   const { naming, waiting } = pullingPods(pods, name)
   const refreshing = waiting.length === 0 ? refreshingPods(naming, name) : []
-  return refreshing.length === 0 || mayHidePull(await listSandboxes(), pods, naming)
-    ? { naming, waiting }
-    : { naming, waiting: refreshing, isRefresh: true }
+  if (refreshing.length === 0) return { naming, waiting }
+  const sandboxes = await listSandboxes()
+  // A finished pod keeps its sandbox, but the first list omits it.
+  const mayHide =
+    mayHidePull(sandboxes, pods, naming) &&
+    mayHidePull(sandboxes, [...pods, ...(await listFinished())], naming)
+  return mayHide ? { naming, waiting } : { naming, waiting: refreshing, isRefresh: true }
 }
 
 export function clientsOf({ waiting, isRefresh }: Pullers, name: PulledName): Clients {

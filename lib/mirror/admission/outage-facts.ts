@@ -299,7 +299,8 @@ export class OutageFacts {
 
   async #listPullers(name: PulledName): Promise<Pullers> {
     const { listPods, listSandboxes, log } = this.#options
-    const list = async () => pullersAmong((await listPods?.()) ?? [], name, listSandboxes)
+    const listFinished = async () => (await listPods?.(undefined, { phase: 'finished' })) ?? []
+    const list = async () => pullersAmong((await listPods?.()) ?? [], name, listSandboxes, listFinished)
     return within(listingMs, list()).catch((error: unknown) => {
       log.warn(
         { error: describeError(error) },

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { it } from 'node:test'
+import { describe, it } from 'node:test'
+import { type ApiClient, ResponseTooLargeError } from '../../../lib/adapters/kubernetes/api-client.ts'
 import { podLister } from '../../../lib/adapters/kubernetes/pods.ts'
 import { maxUnshared } from '../../../lib/base/system/shared-reads.ts'
 
@@ -15,7 +16,7 @@ async function factsOf(fields: object, status = 200) {
   return facts ?? assert.fail()
 }
 
-it("requests only this node's pods, with a consistent read, unless a report needs others", async () => {
+it("requests only this node's unfinished pods, with a consistent read, unless a report needs others", async () => {
   const requests: string[] = []
   const send = async (method: string, path: string) => {
     requests.push(`${method} ${decodeURIComponent(path)}`)
@@ -25,11 +26,63 @@ it("requests only this node's pods, with a consistent read, unless a report need
   await list()
   await list({ namespace: 'shop', name: 'api' })
   await list(undefined, { node: 'node-2', mayBeStale: true })
+  await list(undefined, { phase: 'pending' })
+  await list(undefined, { phase: 'finished' })
+  await list(undefined, { phase: 'any', mayBeStale: true })
+  const unfinished = 'status.phase!=Succeeded,status.phase!=Failed&limit=250'
   assert.deepEqual(requests, [
-    'GET /api/v1/pods?fieldSelector=spec.nodeName=node-1',
-    'GET /api/v1/namespaces/shop/pods?fieldSelector=spec.nodeName=node-1,metadata.name=api',
-    'GET /api/v1/pods?fieldSelector=spec.nodeName=node-2&resourceVersion=0',
+    `GET /api/v1/pods?fieldSelector=spec.nodeName=node-1,${unfinished}`,
+    'GET /api/v1/namespaces/shop/pods?fieldSelector=spec.nodeName=node-1,metadata.name=api&limit=250',
+    `GET /api/v1/pods?fieldSelector=spec.nodeName=node-2,${unfinished}&resourceVersion=0`,
+    'GET /api/v1/pods?fieldSelector=spec.nodeName=node-1,status.phase=Pending&limit=250',
+    'GET /api/v1/pods?fieldSelector=spec.nodeName=node-1,status.phase!=Pending,status.phase!=Running&limit=250',
+    'GET /api/v1/pods?fieldSelector=spec.nodeName=node-1&limit=250',
   ])
+})
+
+describe('a list of several pages', () => {
+  /** @param maxPageSize a larger page exceeds the size of a response */
+  function serve(count: number, { expiredAt = -1, maxPageSize = Infinity } = {}) {
+    const send: ApiClient = async (_, path) => {
+      const query = new URLSearchParams(path.split('?')[1])
+      const from = Number(query.get('continue'))
+      const to = query.has('resourceVersion') ? count : Math.min(count, from + Number(query.get('limit')))
+      if (to - from > maxPageSize) throw new ResponseTooLargeError()
+      const items = Array.from({ length: to - from }, (_, at) => ({ metadata: { uid: from + at }, spec: {} }))
+      const text = JSON.stringify({ items, metadata: to < count ? { continue: String(to) } : {} })
+      return { status: from === expiredAt ? 410 : 200, text, sizeBytes: items.length }
+    }
+    return podLister(send, 'node-1', signal)
+  }
+
+  it('has each pod once, and reports the size of all pages', async ({ mock }) => {
+    const onResponse = mock.fn()
+    const pods = await serve(600)(undefined, { onResponse })
+    assert.deepEqual([pods.length, new Set(pods.map(({ uid }) => uid)).size], [600, 600])
+    assert.deepEqual(onResponse.mock.calls[0]?.arguments, [600])
+    assert.equal((await serve(600)(undefined, { phase: 'pending' })).length, 600)
+  })
+
+  it('fails if a later page fails, or if the pages do not end', async () => {
+    await assert.rejects(serve(600, { expiredAt: 250 })(), /410/)
+    await assert.rejects(serve(2001)(), /more than 2000/)
+  })
+
+  it('is read in smaller pages if its pods are large', async () => {
+    for (const options of [{}, { mayBeStale: true } as const])
+      assert.equal((await serve(110, { maxPageSize: 10 })(undefined, options)).length, 110)
+  })
+
+  it('ends after the first page if it includes finished pods', async () => {
+    for (const phase of ['finished', 'any'] as const)
+      assert.equal((await serve(1700)(undefined, { phase })).length, 250)
+  })
+
+  it('is not repeated after another failure', async ({ mock }) => {
+    const send = mock.fn(async () => ({ status: 429, text: '' }))
+    await assert.rejects(podLister(send, 'node-1', signal)())
+    assert.equal(send.mock.callCount(), 1)
+  })
 })
 
 it('a crowd shares its lists', async ({ mock }) => {

@@ -242,7 +242,7 @@ it('a node sends one read for its existing pods, one for each new pod, and none 
   await node.run(version('2'))
   await node.list()
   assert.deepEqual(node.api.requests, [
-    'GET /api/v1/pods?fieldSelector=spec.nodeName=node&resourceVersion=0',
-    'GET /api/v1/namespaces/default/pods?fieldSelector=metadata.name=pod-0-3,spec.nodeName=node',
+    'GET /api/v1/pods?fieldSelector=spec.nodeName=node,status.phase!=Succeeded,status.phase!=Failed&limit=250&resourceVersion=0',
+    'GET /api/v1/namespaces/default/pods?fieldSelector=spec.nodeName=node,metadata.name=pod-0-3&limit=250',
   ])
 })

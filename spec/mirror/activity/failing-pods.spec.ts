@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it, mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { adviseFor } from '../../../lib/base/core/advice.ts'
-import type { PodFacts } from '../../../lib/base/core/pods.ts'
+import type { ListPods, PodFacts } from '../../../lib/base/core/pods.ts'
 import type { TagCheck } from '../../../lib/base/core/tag-check.ts'
 import type { FailedPulls, FailedPullsOptions } from '../../../lib/mirror/activity/failed-pulls.ts'
 import { obstacleOf } from '../../../lib/mirror/admission/reasons.ts'
@@ -76,6 +76,34 @@ describe('where Starling may list pods', () => {
     await pass(60)
     assert.equal(listings, 0)
   })
+
+  for (const [phase, podBytes] of [
+    ['pending', 10_000],
+    ['pending', 40_000],
+    ['running', 10_000],
+  ] as const)
+    it(`a ${phase} pod of ${podBytes} bytes costs at most 100 KB a minute, beside 109 others`, async () => {
+      let [failing, sentBytes] = [[podOf('a')], 0]
+      const others = Array.from({ length: 109 }, (_, index) => podOf(`other-${index}`, { images: [] }))
+      const listPods: ListPods = async (only, options) => {
+        const pending = phase === 'pending' ? failing : []
+        const found = only ? failing : options?.phase === 'pending' ? pending : [...failing, ...others]
+        sentBytes += found.length * podBytes
+        options?.onResponse?.(found.length * podBytes)
+        return [...found]
+      }
+      const failures = await fail(down, false, { listPods })
+      assert.equal(sentBytes, (phase === 'pending' ? 1 : 110) * podBytes)
+      for (let minute = 0; minute < 3; minute++) {
+        sentBytes = 0
+        await pass(60)
+        assert.ok(sentBytes > 0 && sentBytes <= 100_000, String(sentBytes))
+      }
+      assert.deepEqual(namespacesOf(failures), [['a']])
+      failing = []
+      await pass(35)
+      assert.deepEqual(failures.problems(), [])
+    })
 
   it('a failure of a rewritten name keeps the pods that have the original name', async () => {
     pods = [podOf('a', { images: [{ name: 'r.test/original:1', isAwaited: true, hasFailed: true }] })]

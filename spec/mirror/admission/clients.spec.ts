@@ -10,7 +10,8 @@ const pod = (namespace: string, image: object) => ({
   images: [{ name: 'shop/api', ...image }],
 })
 const [waiter, refresher] = [pod('shop', { isAwaited: true }), pod('bank', { isRefreshed: true })]
-const pullersOf = (...pods: object[]) => pullersAmong(pods as never, held, async () => [])
+const none = async () => []
+const pullersOf = (...pods: object[]) => pullersAmong(pods as never, held, none, none)
 
 it('a pod that repeats its pull counts as waiting only if no other pod waits', async () => {
   assert.partialDeepStrictEqual(clientsOf(await pullersOf(refresher), held), {
@@ -25,5 +26,28 @@ it('a pod that repeats its pull counts as waiting only if no other pod waits', a
       ['shop/api', 'shop/api'],
       ['bank/api', undefined],
     ],
+  )
+})
+
+it("a finished pod's sandbox stops a repeated pull unless that pod is known to be unchanged", async () => {
+  const sandboxes = async () => [{ namespace: 'ci', uid: 'job' }]
+  const isRefresh = async (...finished: object[]) =>
+    (await pullersAmong([refresher] as never, held, sandboxes, async () => finished as never)).isRefresh
+  assert.deepEqual(
+    [await isRefresh({ uid: 'job', isUnchanged: true }), await isRefresh({ uid: 'job' }), await isRefresh()],
+    [true, undefined, undefined],
+  )
+})
+
+it('finished pods are listed only for a sandbox that no other pod explains', async () => {
+  const sandboxes = async () => [{ namespace: 'bank', uid: 'own' }]
+  assert.ok((await pullersAmong([refresher] as never, held, sandboxes, () => assert.fail())).isRefresh)
+  assert.ok(
+    await pullersAmong(
+      [waiter] as never,
+      held,
+      () => assert.fail(),
+      () => assert.fail(),
+    ),
   )
 })

@@ -11,6 +11,7 @@ import { accountDir } from './host-paths.ts'
 export interface ApiPod {
   readonly metadata: { readonly namespace: string; readonly name: string }
   readonly spec: { readonly nodeName: string }
+  readonly status?: { readonly phase?: string }
 }
 
 export type ApiServer = Awaited<ReturnType<typeof startApiServer>>
@@ -45,7 +46,9 @@ export async function startApiServer() {
     const namespace = /namespaces\/([^/]+)/.exec(pathname)?.[1]
     const accepts = (value: string | null | undefined, actual: string) => !value || value === actual
     return [...api.pods].filter(
-      ({ metadata, spec }) =>
+      ({ metadata, spec, status: { phase = 'Pending' } = {} }) =>
+        accepts(wanted.get('status.phase'), phase) &&
+        !wanted.getAll('status.phase!').includes(phase) &&
         accepts(namespace, metadata.namespace) &&
         accepts(wanted.get('metadata.name'), metadata.name) &&
         accepts(wanted.get('spec.nodeName'), spec.nodeName),
