@@ -29,6 +29,8 @@ const listingMs = 2_000
 export interface DiskMonitorOptions {
   /** Called for each poll, because the store can change. */
   readonly disks: () => readonly WatchedDisk[]
+  /** Measures the disk of containerd's snapshots, if they have their own. */
+  readonly snapshotSpace: () => Promise<DiskSpace | undefined>
   /** Whether the node deletes kept copies for lack of space. */
   readonly deletesCopies: () => boolean
   readonly pulls: () => readonly PullRecord[]
@@ -47,7 +49,7 @@ export interface SpaceFailure {
 export type DiskMonitor = ReturnType<typeof createDiskMonitor>
 
 export function createDiskMonitor(options: DiskMonitorOptions) {
-  const { disks, deletesCopies, pulls, listPods, config, clock } = options
+  const { disks, snapshotSpace, deletesCopies, pulls, listPods, config, clock } = options
   const budget = new ReportBudget(clock)
   let spaces: readonly DiskSpace[] = []
   let pods: readonly PodFacts[] = []
@@ -56,16 +58,16 @@ export function createDiskMonitor(options: DiskMonitorOptions) {
   const imageDisk = () => spaces.find(({ disk }) => disk === 'content')
   const imageDiskProblem = () =>
     diskProblems(
-      spaces.filter(({ disk }) => disk === 'content'),
+      spaces.filter(({ disk }) => disk !== 'data'),
       deletesCopies(),
     )[0]
 
-  async function measure(): Promise<void> {
-    spaces = (await Promise.all(disks().map(diskSpaceOf))).flatMap((space) => space ?? [])
+  async function measure(snapshots?: DiskSpace): Promise<void> {
+    spaces = [...(await Promise.all(disks().map(diskSpaceOf))), snapshots].flatMap((space) => space ?? [])
   }
 
   const poll = new Poll(intervalMs, async () => {
-    await measure()
+    await measure(await upTo(listingMs, snapshotSpace()))
     // A large image can fail on a disk that looks healthy before and after.
     const isSuspect = imageDiskProblem() !== undefined || failures.length > 0 || pulls().some(isAbandoned)
     if (isSuspect && budget.pauseMs(failures.length) > 0) return
@@ -99,7 +101,8 @@ export function createDiskMonitor(options: DiskMonitorOptions) {
   function failureCause(): string {
     const { path } = imageDisk() ?? {}
     if (path === undefined) return 'containerd has run out of disk space'
-    const disk = imageDiskProblem() ? `the disk of ${path}` : `the disk of ${path}, or that of its snapshots`
+    const isCertain = imageDiskProblem() && !spaces.some(({ disk }) => disk === 'snapshots')
+    const disk = isCertain ? `the disk of ${path}` : `the disk of ${path}, or that of its snapshots`
     return `containerd has run out of space on ${disk}`
   }
 

@@ -6,6 +6,7 @@ import { parseConfig } from '../../lib/base/config/config-file.ts'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
 import type { PodFacts } from '../../lib/base/core/pods.ts'
 import { retryTimings } from '../../lib/base/core/retry-timings.ts'
+import type { DiskSpace } from '../../lib/images/copies/disk-watch.ts'
 import type { PullRecord } from '../../lib/mirror/activity/pull-record.ts'
 import { createDiskMonitor } from '../../lib/node/disk-monitor.ts'
 import { withDisk } from '../../lib/node/status/explain-disk.ts'
@@ -24,7 +25,13 @@ const podWith = (name: string, error?: string, written = image): PodFacts => ({
 })
 
 function start(t: TestContext) {
-  const node = { freePercent: 50, pods: [] as PodFacts[] | undefined, pulls: [] as PullRecord[], listings: 0 }
+  const node = {
+    freePercent: 50,
+    pods: [] as PodFacts[] | undefined,
+    pulls: [] as PullRecord[],
+    listings: 0,
+    snapshots: undefined as DiskSpace | undefined,
+  }
   const { mock } = t.mock.method(fs, 'statfs', async () => ({
     bsize: 1e9,
     blocks: 100,
@@ -38,6 +45,7 @@ function start(t: TestContext) {
   })
   const monitor = createDiskMonitor({
     disks: () => [{ disk: 'content', path: import.meta.dirname }],
+    snapshotSpace: async () => node.snapshots,
     deletesCopies: () => node.freePercent <= 10,
     pulls: () => node.pulls,
     async listPods() {
@@ -121,3 +129,11 @@ for (const [title, freePercent, failing, here, expected] of [
     const { outcome, steps } = withDisk(view, monitor)
     assert.equal([outcome, ...steps.map(({ code }) => code)].join(' '), expected)
   })
+
+it('a full disk of the snapshots names its waiting pods, although the blobs have space', async (t) => {
+  const { node, monitor, problems } = start(t)
+  node.snapshots = { disk: 'snapshots', path: '/', freeBytes: 0, sizeBytes: 1e9, freeFiles: 100, device: -1 }
+  node.pods = [podWith('creating')]
+  assert.deepEqual(await problems(), ['DISK_FULL creating'])
+  assert.match(monitor.problems()[0]?.message ?? '', /snapshots/)
+})

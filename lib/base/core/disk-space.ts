@@ -33,9 +33,19 @@ export function diskLimits(evictionPercent = kubeletDiskPercent): DiskLimits {
 /** A compressed layer unpacks to about twice its size. */
 const snapshotFactor = 2
 
+/** The kubelet evicts pods when 5 % of the inodes are free. Copies keep the same distance from that as from its limit on bytes. */
+const minFreeInodeShare = 0.1
+/** Containerd's metadata may grow by this much on a disk that is already above its limit, so that a stored image can still be pinned. */
+const metadataBytes = 2 ** 20
+
+/** The file system of a store's blobs. */
 export interface DiskUsage {
   readonly freeBytes: number
   readonly sizeBytes: number
+  /** From 0 to 1. Absent if the file system has no limit. */
+  readonly freeInodeShare?: number
+  /** The file system of the unpacked layers, if it is another one. */
+  readonly snapshots?: DiskUsage
 }
 
 /**
@@ -46,8 +56,47 @@ export function estimateDiskBytes(downloadBytes: number, unpackedBytes = downloa
   return downloadBytes + snapshotFactor * unpackedBytes
 }
 
-/** The bytes that may still be written. A node that cannot measure its disk has no limit. */
+/** The bytes of blobs that may still be written. A node that cannot measure its disk has no limit. */
 export function spareBytes(disk: DiskUsage | undefined, maxDiskPercent: number): number {
   if (disk === undefined) return Number.MAX_SAFE_INTEGER
   return Math.max(0, Math.floor(disk.freeBytes - disk.sizeBytes * (1 - maxDiskPercent / 100)))
+}
+
+/**
+ * The space that remains on the fuller disk after blobs and their snapshots are written. Negative if they exceed the limit.
+ * @param snapshotBytes by default, an estimate for unpacking all of the blobs
+ */
+export function bytesLeftAfter(
+  disk: DiskUsage | undefined,
+  maxDiskPercent: number,
+  blobBytes: number,
+  snapshotBytes = estimateDiskBytes(0, blobBytes),
+): number {
+  const leftBytes = spareBytes(disk, maxDiskPercent) - blobBytes
+  if (disk?.snapshots === undefined) return leftBytes - snapshotBytes
+  return Math.min(leftBytes, spareBytes(disk.snapshots, maxDiskPercent) - snapshotBytes)
+}
+
+export const lacksInodes = (disk: DiskUsage | undefined) => (disk?.freeInodeShare ?? 1) < minFreeInodeShare
+
+/** Describes the limit that one of the disks has passed since an earlier measurement, if any. */
+export function exceededDisk(
+  before: DiskUsage | undefined,
+  now: DiskUsage | undefined,
+  maxDiskPercent: number,
+): string | undefined {
+  for (const [name, earlier, disk] of [
+    ['image disk', before, now],
+    ["disk of containerd's snapshots", before?.snapshots ?? before, now?.snapshots],
+  ] as const) {
+    if (earlier === undefined || disk === undefined) continue
+    const hasGrown =
+      spareBytes(earlier, maxDiskPercent) > 0 || disk.freeBytes < earlier.freeBytes - metadataBytes
+    if (hasGrown && spareBytes(disk, maxDiskPercent) === 0)
+      return `the ${name} became more than ${maxDiskPercent}% full`
+    const hasMoreFiles = (disk.freeInodeShare ?? 1) < (earlier.freeInodeShare ?? 1)
+    if (hasMoreFiles && lacksInodes(disk) && maxDiskPercent < 100)
+      return `the ${name} has less than ${100 * minFreeInodeShare}% of its inodes left (df -i)`
+  }
+  return undefined
 }

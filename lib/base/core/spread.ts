@@ -63,6 +63,11 @@ export interface ImagePuller {
   readonly copy?: ImagePuller['pull']
   /** Downloads the layers that `pull` skipped, from peers or the registry. The reference has a digest and no tag. */
   readonly fetchLayers?: (reference: Reference, signal: AbortSignal) => Promise<void>
+  /**
+   * Call before a pull. The returned function deletes the partial downloads of that pull, and the image if the pull has added it and no
+   * container uses it. It has its own timeouts.
+   */
+  readonly prepareUndo?: (reference: Reference) => Promise<(digest: Digest | undefined) => Promise<void>>
   /** Points the tag, if any, at a stored image and pins that image. @throws StarlingError STORE_UNAVAILABLE */
   keep(reference: Reference, digest: Digest, untilMs: number): Promise<void>
   /**

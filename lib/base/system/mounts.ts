@@ -9,6 +9,8 @@ export interface Mount {
   /** The source directory within its file system. It changes if that directory is renamed or deleted. */
   readonly root: string
   readonly point: string
+  /** The writable directory of an overlay, as its creator has named it. */
+  readonly upperDir?: string
 }
 
 const unescaped = (field = '') =>
@@ -17,9 +19,15 @@ const unescaped = (field = '') =>
 /** Empty if they cannot be read. */
 export async function readMounts(file = '/proc/self/mountinfo'): Promise<Mount[]> {
   const lines = (await readFile(file, 'utf8').catch(() => '')).split('\n').filter(Boolean)
-  return lines
-    .map((line) => line.split(' '))
-    .map(([, , , root, point]) => ({ root: unescaped(root), point: unescaped(point) }))
+  return lines.map((line) => {
+    const [, , , root, point] = line.split(' ')
+    const upperDir = /[ ,]upperdir=([^ ,]+)/.exec(line)?.[1]
+    return {
+      root: unescaped(root),
+      point: unescaped(point),
+      ...(upperDir && { upperDir: unescaped(upperDir) }),
+    }
+  })
 }
 
 /**

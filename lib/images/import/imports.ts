@@ -26,7 +26,7 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import { Poll } from '../../base/system/poll.ts'
 import { every } from '../../base/system/ticker.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import { contentDisk } from '../copies/disk-watch.ts'
+import { contentPathOf, imageDisks } from '../copies/disk-watch.ts'
 import { readBuildContent } from './cluster/build-blobs.ts'
 import type { ListedImport } from './cluster/client.ts'
 import { entriesFile, readEntryDirectory } from './cluster/entry-files.ts'
@@ -75,7 +75,7 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
 
   const isInUse = () => hasPins || reconciler.entries().length > 0
 
-  const disk = () => contentDisk(config(), network()?.store.source())
+  const disk = () => imageDisks(network()?.store.source())
 
   function cluster() {
     const current = network()
@@ -110,7 +110,14 @@ export function createClusterImports(options: ClusterImportsOptions): ClusterImp
         reconciler.entries().some((entry) => entry.name === name),
       ),
     async apply(change, signal, onProgress) {
-      await (await operations()).applyChange(change, { config: config(), disk, signal, onProgress })
+      const contentPath = contentPathOf(network()?.store.source())
+      await (await operations()).applyChange(change, {
+        config: config(),
+        disk,
+        contentPath,
+        signal,
+        onProgress,
+      })
       if (change.type === 'pin') await confirmIntact(change.build, signal)
     },
   })

@@ -8,8 +8,9 @@ import { imageLabels } from '../../base/core/image-labels.ts'
 import { formatStoredName } from '../../base/core/reference.ts'
 import type { ImagePuller } from '../../base/core/spread.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
+import { isDiskFull } from '../copies/disk-guard.ts'
 import { importDir, withImportLock } from '../copies/lock.ts'
-import { withWriter } from '../copies/writer.ts'
+import { inTransaction, withWriter } from '../copies/writer.ts'
 import { runJob } from './run-job.ts'
 import { nameImage } from './stored-names.ts'
 
@@ -45,6 +46,11 @@ export function createListPuller(config: NodeConfig): ImagePuller {
             'NOT_FOUND',
             `no peer served the image: ${reason ?? 'the image is unusable'}`,
           )
+        } catch (error) {
+          // A new transaction removes the data of an interrupted one.
+          if (isDiskFull(signal.reason))
+            await withWriter(store, (writer) => inTransaction(writer, async () => {}))
+          throw error
         } finally {
           await rm(path, { force: true })
         }

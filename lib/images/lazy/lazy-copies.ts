@@ -15,6 +15,7 @@ import { formatReference, parseReference, type Reference } from '../../base/core
 import { hostPlatform } from '../../base/system/host-platform.ts'
 import { StateFile } from '../../base/system/state-file.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
+import { limitStreams } from '../copies/disk-guard.ts'
 import { contentDisk } from '../copies/disk-watch.ts'
 import { localMirror } from '../copies/mirror-client.ts'
 import { peerContent, waitingForHolders } from '../copies/peer-content.ts'
@@ -164,16 +165,23 @@ export class LazyCopies implements Service {
     if (!answer.found) throw new Error(answer.detail)
     const config = this.#options.config()
     const maxPercent = config.transfer.lazyMaxDiskPercent
-    if (sizeBytes > spareBytes(await contentDisk(config, source), maxPercent))
-      throw new Error(
+    const noSpace = () =>
+      new Error(
         `the copy would raise the disk usage of ${source.contentPath} above ${maxPercent}%; free disk space or increase ${advice.key('transfer.lazyMaxDiskPercent')}`,
       )
+    if (sizeBytes > spareBytes(await contentDisk(source), maxPercent)) throw noSpace()
+    const limited = limitStreams(() => contentDisk(source), maxPercent, noSpace)
     using mirror = localMirror(() => mirrorAccess(config), this.#stopped.signal)
     // The queue has its own backoff.
     const peers = peerContent(waitingForHolders(mirror), layer, { patienceMs: 0 })
     const { storeLayer } = await import('../../adapters/stores/containerd/layer-copy.ts')
     const labels = Object.fromEntries([sourceLabel(layer)])
-    await storeLayer(source, { digest, manifest, labels, bytes: peers.read('blobs', digest, sizeBytes) })
+    await storeLayer(source, {
+      digest,
+      manifest,
+      labels,
+      bytes: limited(peers.read('blobs', digest, sizeBytes)),
+    })
     this.#options.log.info({ layer: formatReference(layer), sizeBytes }, 'copied a lazily mounted layer')
     return true
   }

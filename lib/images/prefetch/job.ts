@@ -26,7 +26,7 @@ export interface JobSources {
   readonly downloads: LayerDownloads
   /** The manifest for this node's platform, and its configuration. Undefined while no node serves them. */
   readonly readImage: (build: BlobName) => Promise<readonly [Uint8Array, Uint8Array] | undefined>
-  /** The bytes that may be written to the image disk. Undefined if the node cannot measure it. */
+  /** The bytes that may be written to the fuller one of the image disks. Undefined if the node cannot measure them. */
   readonly spareBytes: () => Promise<number | undefined>
   /** Whether an image on this node needs a blob. */
   readonly isInImage: (registry: string, digest: Digest) => boolean

@@ -7,7 +7,7 @@ import { offerFilter } from '../../base/config/tag-policy.ts'
 import type { CatalogMark, CatalogService } from '../../base/core/cluster.ts'
 import type { NodeConfig } from '../../base/core/config.ts'
 import type { Digest } from '../../base/core/digest.ts'
-import { spareBytes } from '../../base/core/disk-space.ts'
+import { bytesLeftAfter, lacksInodes } from '../../base/core/disk-space.ts'
 import type { BlobName } from '../../base/core/lookup.ts'
 import { createLru } from '../../base/core/lru.ts'
 import { isReachable } from '../../base/core/peer.ts'
@@ -18,7 +18,7 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import { byDigest } from '../../mirror/access/verdict.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { openBackgroundReader } from '../copies/background.ts'
-import { contentDisk } from '../copies/disk-watch.ts'
+import { imageDisks } from '../copies/disk-watch.ts'
 import type { PullPriority } from '../copies/pull-priority.ts'
 import type { PrefetchCluster } from './plan/cluster.ts'
 import { podReader, scaleReader } from './pod-reader.ts'
@@ -97,8 +97,9 @@ export function startPrefetch(socket: string, options: NodePrefetchOptions) {
     listDownloads: async () => network()?.flights.list() ?? [],
     hasFlights: () => network()?.flights.hasRoles() === true,
     async spareBytes() {
-      const disk = await contentDisk(config(), network()?.store.source())
-      return disk && spareBytes(disk, config().diskLimits.admit)
+      const disk = await imageDisks(network()?.store.source())
+      if (lacksInodes(disk) || lacksInodes(disk?.snapshots)) return 0
+      return disk && bytesLeftAfter(disk, config().diskLimits.admit, 0)
     },
     mayCrossZones: () => !config().transfer.metered,
     isInImage: (registry, digest) => network()?.catalog.localOrigin(registry, digest).heldIn.length !== 0,

@@ -10,7 +10,7 @@ import { type Problem, problemsOf } from '../../base/core/problems.ts'
 import { TaskQueue } from '../../base/system/task-queue.ts'
 import { every } from '../../base/system/ticker.ts'
 import type { UnfinishedLayers } from '../../mirror/routing/unfinished.ts'
-import { contentDisk } from '../copies/disk-watch.ts'
+import { contentDisk, imageDisks } from '../copies/disk-watch.ts'
 import type { NodePrefetchOptions, RunningPrefetch } from './prefetch-parts.ts'
 
 const intervalMs = 2000
@@ -91,10 +91,13 @@ export class NodePrefetch implements Service {
     return Boolean(prefetcher?.isWorkingOn(digests) || downloads?.isClaimed(registry, digests))
   }
 
-  /** Measures the image disk for kept copies. Prefetched data leaves first, so it counts as free space. */
+  /** Measures the disk of the blobs for kept copies. Prefetched data leaves first, so it counts as free space. */
   async diskForCopies(): Promise<DiskUsage | undefined> {
-    const heldBytes = (await this.#running?.service.prefetcher.makeSpace()) ?? 0
-    const disk = await contentDisk(this.#config(), this.#options.network()?.store.source())
+    const held = await this.#running?.service.prefetcher.makeSpace()
+    const source = this.#options.network()?.store.source()
+    const hasOtherDisk = held?.writtenBytes && (await imageDisks(source))?.snapshots
+    const heldBytes = (hasOtherDisk ? held.downloadedBytes : held?.writtenBytes) ?? 0
+    const disk = await contentDisk(source)
     return disk && { ...disk, freeBytes: Math.min(disk.sizeBytes, disk.freeBytes + heldBytes) }
   }
 

@@ -137,10 +137,12 @@ export class Prefetcher {
     this.#sweepMs = Infinity
   }
 
-  /** Releases all prefetched data if the disk is above its limit, and returns the size of the remaining data. Never rejects. */
-  async makeSpace(): Promise<number> {
+  /** Releases all prefetched data if the disk is above its limit, and returns the sizes of the remaining data. Never rejects. */
+  async makeSpace(): Promise<{ readonly writtenBytes: number; readonly downloadedBytes: number }> {
     if (await this.#mustRelease()) await this.#change((client) => this.#releaseIfFull(client))
-    return this.#entries.values().reduce((sum, { job }) => sum + job.writtenBytes, 0)
+    const sumOf = (key: 'writtenBytes' | 'downloadedBytes') =>
+      this.#entries.values().reduce((sum, { job }) => sum + job[key], 0)
+    return { writtenBytes: sumOf('writtenBytes'), downloadedBytes: sumOf('downloadedBytes') }
   }
 
   async #mustRelease(): Promise<boolean> {
@@ -216,7 +218,8 @@ export class Prefetcher {
       if (!signal.aborted) this.#showsPull = Boolean(isPulled) || clock.wallMs() - startedMs < extractionMs
     }
     const checkDisk = async () => {
-      if (job.state === 'unpacking' && (await spareBytes()) === 0) stop.abort(noSpace)
+      const isWriting = job.state === 'downloading' || job.state === 'unpacking'
+      if (isWriting && (await spareBytes()) === 0) stop.abort(noSpace)
     }
     const repeat = async (check: () => Promise<void>, intervalMs: number) => {
       for (; !signal.aborted; await delay(intervalMs, undefined, { signal }).catch(() => {})) await check()

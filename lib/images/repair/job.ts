@@ -16,6 +16,8 @@ import {
 } from '../../base/core/repair.ts'
 import { byDigest } from '../../mirror/access/verdict.ts'
 import { openBackgroundReader } from '../copies/background.ts'
+import { isDiskFull, watchingDisks } from '../copies/disk-guard.ts'
+import { contentDisk } from '../copies/disk-watch.ts'
 import { claimMark } from '../keep/plan/cluster.ts'
 import type { Carrier, Carriers } from './carriers.ts'
 import { findBuild, lackedBlobs, type StoredBuild, type SurveySources, surveyBuild } from './survey.ts'
@@ -59,7 +61,12 @@ export class RepairJob {
   constructor(target: RepairTarget, arrived: readonly Digest[], options: RepairJobOptions) {
     this.#options = options
     this.#running = this.#run(target, arrived)
-      .catch((error): RepairFailure => ({ code: 'NODE_FAILED', detail: describeError(error) }))
+      .catch(
+        (error): RepairFailure =>
+          isDiskFull(error)
+            ? { code: 'NO_SPACE', detail: `${describeError(error)}; free disk space` }
+            : { code: 'NODE_FAILED', detail: describeError(error) },
+      )
       .then((failure) => {
         this.#failure = failure
         this.#phase = failure === undefined ? 'done' : 'failed'
@@ -67,19 +74,32 @@ export class RepairJob {
   }
 
   async #run(target: RepairTarget, arrived: readonly Digest[]): Promise<RepairFailure | undefined> {
-    const { carriers, claim, retain } = this.#options
     const build = await findBuild(target, this.#options)
     if (build === undefined) return { code: 'NODE_FAILED', detail: 'the node no longer has the image' }
-    const { registry } = build.reference
     await this.#awaitOthers(build, arrived)
     const survey = await this.#survey(build)
     if (survey.state === 'complete') return undefined
     if (survey.state !== 'incomplete')
       return { code: 'NOT_SHARED', detail: 'the node does not share the image' }
     if (survey.obstacle !== undefined) return survey.obstacle
+    const { config, network } = await this.#sources()
+    const source = network.store.source()
+    return watchingDisks(
+      () => contentDisk(source),
+      config.diskLimits.admit,
+      (full) => {
+        full.addEventListener('abort', () => this.#ended.abort())
+        return this.#restore(build, survey.layers)
+      },
+    )
+  }
+
+  async #restore(build: StoredBuild, layers: readonly MissingLayer[]): Promise<RepairFailure | undefined> {
+    const { carriers, claim, retain } = this.#options
+    const { registry } = build.reference
     await retain(build.manifest)
     const awaited: MissingLayer[] = []
-    for (const layer of survey.layers) {
+    for (const layer of layers) {
       if (layer.source === 'peers' && (await this.#copy(build, layer))) this.#restored.push(layer)
       else awaited.push({ ...layer, source: 'registry' })
     }
@@ -222,7 +242,8 @@ export class RepairJob {
     if (await this.#hasAllLayers().catch(() => false)) {
       this.#phase = 'done'
       this.#failure = undefined
-    } else if (pullError !== undefined) this.#failure = await this.#causeOf(pull, pullError)
+    } else if (pullError !== undefined && this.#failure?.code !== 'NO_SPACE')
+      this.#failure = await this.#causeOf(pull, pullError)
     return this.#progress(0)
   }
 

@@ -143,7 +143,7 @@ async function obstacleTo(
     return { code: 'NOT_RETAINED', detail }
   }
   const { admit } = config.diskLimits
-  const spare = spareBytes(await contentDisk(config, network.store.source()), admit)
+  const spare = spareBytes(await contentDisk(network.store.source()), admit)
   if (bytesOf(layers) <= spare) return undefined
   const detail = `the layers need ${formatSize(bytesOf(layers))}, but the image disk has ${formatSize(spare)} left below ${admit} %; free disk space`
   return { code: 'NO_SPACE', detail }

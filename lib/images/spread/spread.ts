@@ -23,7 +23,7 @@ import { isListedPrivate } from '../../mirror/access/rules/image-access.ts'
 import type { NewEvent } from '../../mirror/activity/event-log.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
-import { contentDisk } from '../copies/disk-watch.ts'
+import { imageDisks } from '../copies/disk-watch.ts'
 import { createSpreadService, type SpreadOptions, type SpreadService } from './service.ts'
 import type { SpreadUpstream } from './upstream.ts'
 import type { Measured } from './worker.ts'
@@ -95,7 +95,7 @@ export function createNodeSpread(options: NodeSpreadOptions): SpreadService {
         from.manifests.read({ registry, repository, digest: part }),
       )
     },
-    disk: () => contentDisk(settings.current().config, network()?.store.source()),
+    disk: () => imageDisks(network()?.store.source()),
     defaultMaxDiskPercent: () => settings.current().config.diskLimits.admit,
     async authority(folder) {
       const { trustAuthority: own, trustKubelet } = settings.current().config

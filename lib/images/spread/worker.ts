@@ -13,6 +13,7 @@ import type {
   SpreadReport,
   SpreadsView,
 } from '../../base/core/spread.ts'
+import { isDiskFull, watchingDisks } from '../copies/disk-guard.ts'
 import { PinTimer } from './pin-timer.ts'
 import { checkDiskSpace, checkImport } from './plan/refusals.ts'
 import { explainPullError, type PulledImage, pullCurrentTag, type SpreadUpstream } from './upstream.ts'
@@ -50,7 +51,7 @@ export interface SpreadWorkerOptions {
   readonly requestedRoot: (reference: Reference, sinceMs: number) => Digest | undefined
   /** Returns undefined while no node serves the manifest. */
   readonly measure: (reference: Reference, digest: Digest) => Promise<Measured | undefined>
-  /** The file system that stores images, or undefined if it is unknown. */
+  /** The file systems that store images, or undefined if they are unknown. */
   readonly disk: () => Promise<DiskUsage | undefined>
   /** Limits the download rate from peers. Undefined restores the configured limit. */
   readonly limit: (bytesPerSecond: number | undefined) => void
@@ -246,11 +247,7 @@ export class SpreadWorker {
       const puller = await this.#open()
       if (task.state === 'waiting') {
         task.state = 'pulling'
-        const { digest, warning } = await this.#pull(task, order, puller)
-        task.digest = digest
-        task.warning = warning
-        task.measured = await this.#options.measure(task.reference, digest)
-        if (order.complete === true) await this.#fetchSkippedLayers(task, digest, puller)
+        await this.#fetch(task, order, puller)
         task.state = 'fetched'
       }
       if (!task.item.named || task.digest === undefined) return
@@ -273,17 +270,42 @@ export class SpreadWorker {
     }
   }
 
+  /** Stores the image. If it does not fit on the disks, nothing of it remains. */
+  async #fetch(task: Task, order: SpreadOrder, puller: ImagePuller): Promise<void> {
+    const undo = await puller.prepareUndo?.(task.reference)
+    try {
+      await watchingDisks(this.#options.disk, order.maxDiskPercent, async (full) => {
+        const signal = AbortSignal.any([task.stop.signal, full])
+        const { digest, warning } = await this.#pull(task, order, puller, signal)
+        task.digest = digest
+        task.warning = warning
+        task.measured = await this.#options.measure(task.reference, digest)
+        if (order.complete === true) await this.#fetchSkippedLayers(task, digest, puller, signal)
+      })
+    } catch (cause) {
+      if (!isDiskFull(cause)) throw cause
+      await undo?.(task.digest)
+      throw new Error(`${describeError(cause)}; free disk space or increase --max-disk`, { cause })
+    }
+  }
+
   /**
    * Containerd does not download a layer whose snapshot exists or is mounted lazily, but a node needs every blob to serve
    * the image. The copy from peers comes first, because it needs no authorization by the registry.
    */
-  async #fetchSkippedLayers(task: Task, digest: Digest, puller: ImagePuller): Promise<void> {
+  async #fetchSkippedLayers(
+    task: Task,
+    digest: Digest,
+    puller: ImagePuller,
+    signal: AbortSignal,
+  ): Promise<void> {
     await this.#untilAnnounced(task, digest)
     for (const fetch of [puller.copy, puller.fetchLayers]) {
       if (task.measured === undefined || task.measured.bytes >= task.measured.sizeBytes) return
       if (fetch === undefined) continue
+      signal.throwIfAborted()
       // After a failure, the reported size shows that the copy is incomplete.
-      task.reason = await fetch({ ...task.reference, tag: undefined, digest }, task.stop.signal).then(
+      task.reason = await fetch({ ...task.reference, tag: undefined, digest }, signal).then(
         () => undefined,
         describeError,
       )
@@ -291,8 +313,12 @@ export class SpreadWorker {
     }
   }
 
-  async #pull(task: Task, order: SpreadOrder, puller: ImagePuller): Promise<PulledImage> {
-    const { signal } = task.stop
+  async #pull(
+    task: Task,
+    order: SpreadOrder,
+    puller: ImagePuller,
+    signal: AbortSignal,
+  ): Promise<PulledImage> {
     const { upstream, importedDigest } = this.#options
     const imported = await importedDigest(task.item.name)
     const { name, digest = imported } = task.item

@@ -1,6 +1,6 @@
 import { createContainerdWatch } from '../../adapters/containerd-config/containerd-watch.ts'
 import { complete } from '../../base/core/compose.ts'
-import { watchedDisks } from '../../images/copies/disk-watch.ts'
+import { imageSpaces, watchedDisks } from '../../images/copies/disk-watch.ts'
 import { ImportRequests } from '../../images/import/cluster/import-requests.ts'
 import { RecentRequests } from '../../mirror/routing/recent-requests.ts'
 import { createActivity } from '../activity.ts'
@@ -67,6 +67,8 @@ export function createMonitors(
     disks: createDiskMonitor(
       complete({
         disks: () => watchedDisks(currentConfig(), network()?.store.source()),
+        snapshotSpace: async () =>
+          (await imageSpaces(network()?.store.source())).find(({ disk }) => disk === 'snapshots'),
         deletesCopies: () => late.kept.get().state()?.isDiskShort === true,
         pulls: () => activity.pullLog.pulls(),
         listPods: options.listPods,

@@ -38,7 +38,10 @@ export const metricTable: Readonly<Record<MetricName, MetricSpec>> = {
   starling_kept_missed_images_total: counter('Used images that vanished before their first kept copy'),
   starling_prefetches: gauge('Current prefetches on this node', 'state'),
   starling_prefetches_total: counter('Released prefetches that had written data', 'outcome'),
-  starling_disk_free_bytes: gauge('Free disk space for images (content) and dataDir (data)', 'disk'),
+  starling_disk_free_bytes: gauge(
+    'Free disk space for images (content), separately stored snapshots (snapshots) and dataDir (data)',
+    'disk',
+  ),
   starling_silent_peers: gauge('Live peers that fail to serve blobs'),
   starling_unreachable_registries: gauge('Unreachable upstream registries'),
   starling_rate_limited_registries: gauge('Upstream registries that have a rate limit', 'stage'),

@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import fs from 'node:fs/promises'
+import { syncBuiltinESMExports } from 'node:module'
 import { it, type TestContext } from 'node:test'
 import { parseConfig } from '../../../lib/base/config/config-file.ts'
 import type { CatalogMark } from '../../../lib/base/core/cluster.ts'
@@ -20,7 +22,7 @@ const config = parseConfig('retainLayers: true', 'config.yaml', { hostname: 'nod
 /** A node whose image lacks its layer, which no peer has. */
 function startNode(test: TestContext) {
   const stored = new Set([image.root.digest, image.config.digest])
-  const state = { openStores: 0, retained: [] as Digest[], isSilent: false, outage: 'up' }
+  const state = { openStores: 0, retained: [] as Digest[], isSilent: false, outage: 'up', path: '' }
 
   /** Its catalog lists only the blobs that are added to `listed`, as a stopped one would miss later ones. */
   function createNetwork() {
@@ -31,7 +33,7 @@ function startNode(test: TestContext) {
       markValues: () => () => (own.isClaimedElsewhere ? [{ value: 1 }] : []),
       setMarks: (claims: readonly CatalogMark[]) => Object.assign(own, { claims }),
     }
-    const store = { source: () => ({ kind: 'none' }), reader: () => ({}) }
+    const store = { source: () => ({ kind: 'oci-layout', path: state.path }), reader: () => ({}) }
     return Object.assign(own, { catalog, store, hasInventory: () => true })
   }
 
@@ -188,4 +190,21 @@ it('rejects an invalid request, and a start without a network', async (test) => 
   networks.current = undefined
   await assert.rejects(call('start'), { code: 'USAGE' })
   assert.equal(state.openStores, 0)
+})
+
+it('stops when another program fills the disk', async (test) => {
+  const disk = { blocks: 100, bsize: 2 ** 30, bavail: 50 }
+  const { mock } = test.mock.method(fs, 'statfs', async () => disk)
+  syncBuiltinESMExports()
+  test.after(() => {
+    mock.restore()
+    syncBuiltinESMExports()
+  })
+  const { call, pulls, state } = startNode(test)
+  state.path = import.meta.dirname
+  const progress = await call('start')
+  disk.bavail = 19
+  await eventually(async () => (await call('wait', { phase: 'carrier' })).phase === 'failed')
+  assert.equal((await call('end', { pullError: 'cancelled' })).failure?.code, 'NO_SPACE')
+  assert.equal(pulls(progress), false)
 })

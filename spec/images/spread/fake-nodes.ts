@@ -84,6 +84,13 @@ export function fakeNodes(count: number, { serverCa }: TestAuthority): FakeNode[
             node.images.set(formatReference(reference), digest)
             return digest
           },
+          async prepareUndo() {
+            const { freeBytes } = node
+            return async () => {
+              node.images.clear()
+              node.freeBytes = freeBytes
+            }
+          },
           keep: async (reference, kept) => void node.images.set(formatReference(reference), kept),
           usesRegistry: true,
           syncPins: async () => undefined,

@@ -74,6 +74,19 @@ describe('an order to spread images', () => {
     await stop(nodes)
   })
 
+  for (const isCancelled of [true, false])
+    it(`undoes a pull that outgrows its estimate, ${isCancelled ? 'while it runs' : 'after its end'}`, async () => {
+      const { nodes, first } = start(1)
+      first.onPull = async (_name, signal) => {
+        first.freeBytes = 150 * 2 ** 20
+        if (isCancelled) await eventually(() => signal.aborted)
+      }
+      const view = await first.ended((await first.order({ images: [`${image}@${digest}`] })).id)
+      assert.match(String(rows(view)[0]), /failed.*more than 80% full.*--max-disk/)
+      assert.deepEqual([first.pulls.length, first.images.size, first.freeBytes], [1, 0, 900 * 2 ** 20])
+      await stop(nodes)
+    })
+
   it('reports disabled pre-pulling, a full disk and a containerd error per node', async () => {
     const { nodes, first, second, third } = start(4)
     second.isAllowed = false

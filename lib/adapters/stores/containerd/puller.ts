@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
 import type { ServiceError } from '@grpc/grpc-js'
 import type { ContainerdStoreConfig } from '../../../base/core/config.ts'
 import { isDigest } from '../../../base/core/digest.ts'
@@ -7,8 +8,10 @@ import { expiring, imageLabels } from '../../../base/core/image-labels.ts'
 import { formatStoredName, type Reference } from '../../../base/core/reference.ts'
 import { type ImagePuller, UnresolvedImageError } from '../../../base/core/spread.ts'
 import { ContainerdClient } from './client.ts'
+import { collectGarbage } from './image-writer.ts'
 import { probeSocket } from './probe.ts'
-import { createLease, deleteLease, maskOf } from './records.ts'
+import type { ImageMessage } from './protocol.ts'
+import { createLease, deleteLease, deleteName, maskOf } from './records.ts'
 import { criNamespace as namespace, outdatedLabels, pinImage, savePins, syncPins } from './timed-pins.ts'
 
 const leaseLabel = 'starling.io/spread'
@@ -34,13 +37,16 @@ export async function openCriPuller(
   return { ...criPuller(client), ...(host && { fetchLayers: layerFetcher(client, host) }) }
 }
 
+const leaseOf = (reference: Reference) =>
+  `starling-spread-${createHash('sha256').update(formatStoredName(reference)).digest('hex').slice(0, 16)}`
+
 function criPuller(client: ContainerdClient): ImagePuller {
   return {
     usesRegistry: true,
 
     async pull(reference, signal) {
       const name = formatStoredName(reference)
-      const lease = `starling-spread-${createHash('sha256').update(name).digest('hex').slice(0, 16)}`
+      const lease = leaseOf(reference)
       await createLease(client, namespace, lease, { [leaseLabel]: 'true', ...expiring(Date.now()) })
       const restorePins = await savePins(client)
       signal.throwIfAborted()
@@ -52,6 +58,21 @@ function criPuller(client: ContainerdClient): ImagePuller {
       await restorePins(digest)
       await deleteLease(client, namespace, lease)
       return digest
+    },
+
+    async prepareUndo(reference) {
+      const before = await client.images(namespace)
+      return async (digest) => {
+        // A pull by tag and one by digest have different leases.
+        for (const pulled of [reference, { ...reference, tag: undefined, digest }])
+          await deleteLease(client, namespace, leaseOf(pulled))
+        // A cancelled pull may have completed anyway.
+        const added = digest ?? (await client.image(namespace, formatStoredName(reference)))?.target?.digest
+        if (added !== undefined) await removeAdded(client, added, before)
+        // Containerd can still be writing when a cancelled call returns, and collects nothing that is open.
+        for (const pauseMs of [0, 250, 1000])
+          await delay(pauseMs).then(() => collectGarbage(client, namespace))
+      }
     },
 
     async keep(reference, digest, untilMs) {
@@ -74,6 +95,26 @@ function criPuller(client: ContainerdClient): ImagePuller {
     async close() {
       client.close()
     },
+  }
+}
+
+/** Removes a build that was not there `before`, unless it is pinned or has a container. A tag that has moved to it moves back. */
+async function removeAdded(
+  client: ContainerdClient,
+  digest: string,
+  before: readonly ImageMessage[],
+): Promise<void> {
+  if (before.some(({ target }) => target?.digest === digest)) return
+  const images = await client.images(namespace, `target.digest==${digest}`)
+  if (images.length === 0 || images.some(({ labels }) => labels[imageLabels.pinned])) return
+  const filters = images.map(({ name }) => `image==${JSON.stringify(name)}`)
+  if ((await client.containers(namespace, filters)).length > 0) return
+  for (const { name } of images) {
+    const image = before.find((earlier) => earlier.name === name)
+    const isStored =
+      image?.target && (await client.images(namespace, `target.digest==${image.target.digest}`)).length > 0
+    if (isStored) await client.change('imageUpdate', { image, updateMask: maskOf({}, 'target') }, namespace)
+    else await deleteName(client, namespace, name)
   }
 }
 

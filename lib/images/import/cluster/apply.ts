@@ -21,6 +21,7 @@ const lockTimeoutMs = 5_000
 export interface ApplyOptions {
   readonly config: NodeConfig
   readonly disk: () => Promise<DiskUsage | undefined>
+  readonly contentPath: string | undefined
   readonly signal: AbortSignal
   readonly onProgress: (progress: ImportProgress) => void
 }
@@ -46,7 +47,7 @@ export const listBundled = ({ store }: NodeConfig, names: readonly string[]): Pr
 /** Only a download needs a worker thread. */
 export function applyChange(
   change: Change,
-  { config, disk, signal, onProgress }: ApplyOptions,
+  { config, disk, contentPath, signal, onProgress }: ApplyOptions,
 ): Promise<void> {
   const { store, dataDir } = config
   return withImportLock(dataDir, { signal }, async () => {
@@ -55,7 +56,8 @@ export function applyChange(
       if (change.type === 'unpin') return unpinBuild(writer, change.build)
       if (await completeTarget(change, writer, hostPlatform()))
         return storeBuild(writer, change, hostPlatform())
-      await runJob({ change, store, mirror: mirrorAccess(config), disk: await disk() }, onProgress, signal)
+      const job = { change, store, contentPath, mirror: mirrorAccess(config), disk: await disk() }
+      await runJob(job, onProgress, signal)
     })
   })
 }

@@ -11,6 +11,8 @@ import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
 import { formatPlatform, type Platform } from '../../../base/core/platform.ts'
 import { formatSize } from '../../../base/core/units.ts'
 import { hostPlatform } from '../../../base/system/host-platform.ts'
+import { limitStreams } from '../../copies/disk-guard.ts'
+import { diskUsageAt } from '../../copies/disk-watch.ts'
 import { unavailable } from '../../copies/download.ts'
 import { localMirror } from '../../copies/mirror-client.ts'
 import { type PeerContent, peerContent } from '../../copies/peer-content.ts'
@@ -22,6 +24,8 @@ import { neededPlatforms, type StoreBuild, storeBuild } from './pins.ts'
 export interface FetchJob {
   readonly change: StoreBuild
   readonly disk: DiskUsage | undefined
+  /** The download measures this directory's disk as it proceeds. */
+  readonly contentPath?: string | undefined
   readonly store: NodeConfig['store']
   readonly mirror: MirrorAccess
 }
@@ -53,7 +57,7 @@ export async function fetchBuild(
 
 /** Adds the blobs that a change needs and the store lacks. It writes no layer unless all of them fit. */
 export async function copyBlobs(
-  { change, disk }: Pick<FetchJob, 'change' | 'disk'>,
+  { change, disk, contentPath }: Pick<FetchJob, 'change' | 'disk' | 'contentPath'>,
   host: Platform,
   peers: PeerContent,
   transaction: ImportTransaction,
@@ -76,14 +80,20 @@ export async function copyBlobs(
     if (!blob.isOptional || (await peers.has('blobs', blob.digest))) missing.push(blob)
   }
   const budget = new DiskBudget(formatPlatform(host), disk, () => false)
-  if (!budget.fits(build, missing, change.isUpdate)) {
+  function noSpace(): StarlingError {
     const [limit, hint] =
       change.type === 'tag'
-        ? [`the disk has ${formatSize(disk?.freeBytes ?? 0)} free`, 'free disk space']
+        ? [
+            `the disk has ${formatSize(Math.min(disk?.freeBytes ?? 0, disk?.snapshots?.freeBytes ?? Infinity))} free`,
+            'free disk space',
+          ]
         : [`disk usage must stay below ${maxDiskPercent}%`, 'free disk space, or raise --max-disk']
     const needed = formatSize(budget.neededBytes(build, missing))
-    throw new StarlingError('DISK_FULL', `${name} needs about ${needed}, but ${limit}`, { hint })
+    return new StarlingError('DISK_FULL', `${name} needs about ${needed}, but ${limit}`, { hint })
   }
+  if (!budget.fits(build, missing, change.isUpdate)) throw noSpace()
+  const limitPercent = budget.limitPercent(build, missing, change.isUpdate)
+  const limited = limitStreams(() => diskUsageAt(contentPath), limitPercent, noSpace)
   for (const { digest, sizeBytes } of missing)
-    await transaction.addBlob(peers.read('blobs', digest, sizeBytes))
+    await transaction.addBlob(limited(peers.read('blobs', digest, sizeBytes)))
 }

@@ -10,7 +10,7 @@ import { readRegistries } from '../../../base/config/config-files.ts'
 import { isShareable } from '../../../base/core/cluster.ts'
 import type { NodeConfig } from '../../../base/core/config.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import { type DiskUsage, spareBytes } from '../../../base/core/disk-space.ts'
+import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { expiring, expiryLabel, imageLabels, pinnedLabels } from '../../../base/core/image-labels.ts'
 import type { ImageWriter, ImportTransaction, Labels, NewImage } from '../../../base/core/image-writer.ts'
@@ -21,6 +21,7 @@ import {
   parseReference,
   parseStoredName,
 } from '../../../base/core/reference.ts'
+import { limitStreams, limitWriter } from '../../copies/disk-guard.ts'
 import type { NewBuild } from '../desired/placement.ts'
 import { stagedTag } from '../name-plan.ts'
 import { notSharedError } from '../sharing.ts'
@@ -60,37 +61,13 @@ export function withinDiskLimit(
   disk: () => Promise<DiskUsage | undefined>,
   maxDiskPercent: number,
 ): ImageWriter {
-  let leftBytes = 0
-  async function* limited(source: AsyncIterable<Uint8Array>) {
-    for await (const chunk of source) {
-      // The store discards the blobs that it already has, so only a measurement shows what is left.
-      if (leftBytes < chunk.length) leftBytes = spareBytes(await disk(), maxDiskPercent)
-      leftBytes -= chunk.length
-      if (leftBytes < 0) {
-        throw new StarlingError(
-          'DISK_FULL',
-          `the archive would raise disk usage on ${node} above ${maxDiskPercent}%, so nothing was imported`,
-          {
-            hint: 'free disk space, select another node with --node, or raise --max-disk',
-          },
-        )
-      }
-      yield chunk
-    }
-  }
-  return {
-    ...writer,
-    async begin() {
-      const transaction = await writer.begin()
-      return {
-        addBlob: (source) => transaction.addBlob(limited(source)),
-        sizeOf: (digest) => transaction.sizeOf(digest),
-        readSmall: (digest) => transaction.readSmall(digest),
-        publish: (blobs, images) => transaction.publish(blobs, images),
-        close: () => transaction.close(),
-      }
-    },
-  }
+  const error = () =>
+    new StarlingError(
+      'DISK_FULL',
+      `the archive would raise disk usage on ${node} above ${maxDiskPercent}%, so nothing was imported`,
+      { hint: 'free disk space, select another node with --node, or raise --max-disk' },
+    )
+  return limitWriter(writer, limitStreams(disk, maxDiskPercent, error))
 }
 
 /** Deletes the names that this run has staged, and the expired ones of other runs. */

@@ -50,15 +50,20 @@ export async function surveyPeers(
 export function parseSurvey(value: unknown): SurveyResponse | undefined {
   if (!isObject(value) || typeof value.platform !== 'string' || !/^[\w./-]{1,64}$/.test(value.platform))
     return undefined
-  const { freeBytes, sizeBytes } = isObject(value.disk) ? value.disk : {}
+  const disk = parseDisk(value.disk)
+  const snapshots = parseDisk(isObject(value.disk) && value.disk.snapshots)
   return {
     platform: value.platform,
-    disk:
-      typeof freeBytes === 'number' && typeof sizeBytes === 'number' ? { freeBytes, sizeBytes } : undefined,
+    disk: disk && { ...disk, ...(snapshots && { snapshots }) },
     entries: parseEntryList(value.entries).filter(({ revision }) => revision < maxRevision),
     pinned: textsIn(value.pinned),
     bundled: [value.bundled].flat().flatMap(parseBundledTag),
   }
+}
+
+function parseDisk(value: unknown) {
+  const { freeBytes, sizeBytes } = isObject(value) ? value : {}
+  return typeof freeBytes === 'number' && typeof sizeBytes === 'number' ? { freeBytes, sizeBytes } : undefined
 }
 
 function parseBundledTag(value: unknown): BundledTag[] {

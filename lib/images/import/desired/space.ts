@@ -2,7 +2,7 @@
 
 import { type Build, buildFor } from '../../../base/archive/import-entries.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../../base/core/disk-space.ts'
+import { bytesLeftAfter, type DiskUsage, estimateDiskBytes } from '../../../base/core/disk-space.ts'
 
 export interface BuildBlob {
   readonly digest: Digest
@@ -37,7 +37,8 @@ export class DiskBudget {
   readonly #disk: DiskUsage | undefined
   readonly #isStored: (digest: Digest) => boolean
   readonly #planned = new Set<Digest>()
-  #plannedBytes = 0
+  #plannedBlobBytes = 0
+  #plannedSnapshotBytes = 0
 
   constructor(machine: string, disk: DiskUsage | undefined, isStored: (digest: Digest) => boolean) {
     this.#machine = machine
@@ -47,12 +48,12 @@ export class DiskBudget {
 
   /** The space for a copy, including the snapshots of the platform that this node runs. */
   neededBytes(build: Build, blobs: readonly BuildBlob[]): number {
-    return estimateDiskBytes(this.#missingBytes(blobs), this.#missingBytes(this.#unpacked(build, blobs)))
+    return this.#missingBytes(blobs) + this.#snapshotBytes(build, blobs)
   }
 
   /** The space that remains below the build's disk limit after a copy. Negative if the copy exceeds that limit. */
   leftBytes(build: Build, blobs: readonly BuildBlob[]): number {
-    return this.#spareBytes(build.maxDiskPercent) - this.neededBytes(build, blobs)
+    return this.#leftAfter(build.maxDiskPercent, this.#missingBytes(blobs), this.#snapshotBytes(build, blobs))
   }
 
   /**
@@ -61,19 +62,39 @@ export class DiskBudget {
    */
   fits(build: Build, blobs: readonly BuildBlob[], isUpdate: boolean): boolean {
     if (!isUpdate) return this.leftBytes(build, blobs) >= 0
-    const allBytes = this.#missingBytes(blobs)
-    const ownBytes = this.#missingBytes(this.#unpacked(build, blobs))
     // A snapshot is at least as large as its layer, so an update is never refused where a pull would succeed.
-    return allBytes + ownBytes <= this.#spareBytes(allBytes === ownBytes ? 100 : build.maxDiskPercent)
+    const ownBytes = this.#missingBytes(this.#unpacked(build, blobs))
+    return (
+      this.#leftAfter(this.limitPercent(build, blobs, isUpdate), this.#missingBytes(blobs), ownBytes) >= 0
+    )
+  }
+
+  /** The disk usage that a copy may reach. See `fits`. */
+  limitPercent(build: Build, blobs: readonly BuildBlob[], isUpdate: boolean): number {
+    const isOwn = this.#missingBytes(blobs) === this.#missingBytes(this.#unpacked(build, blobs))
+    return isUpdate && isOwn ? 100 : build.maxDiskPercent
   }
 
   reserve(build: Build, blobs: readonly BuildBlob[]): void {
-    this.#plannedBytes += this.neededBytes(build, blobs)
+    this.#plannedBlobBytes += this.#missingBytes(blobs)
+    this.#plannedSnapshotBytes += this.#snapshotBytes(build, blobs)
     for (const { digest } of blobs) this.#planned.add(digest)
   }
 
-  #spareBytes(maxDiskPercent: number): number {
-    return Math.max(0, spareBytes(this.#disk, maxDiskPercent) - this.#plannedBytes)
+  /** A copy that needs no space fits even if the planned ones do not. */
+  #leftAfter(maxDiskPercent: number, blobBytes: number, snapshotBytes: number): number {
+    const [allBlobs, allSnapshots] = [
+      this.#plannedBlobBytes + blobBytes,
+      this.#plannedSnapshotBytes + snapshotBytes,
+    ]
+    return Math.max(
+      bytesLeftAfter(this.#disk, maxDiskPercent, allBlobs, allSnapshots),
+      0 - blobBytes - snapshotBytes,
+    )
+  }
+
+  #snapshotBytes(build: Build, blobs: readonly BuildBlob[]): number {
+    return estimateDiskBytes(0, this.#missingBytes(this.#unpacked(build, blobs)))
   }
 
   #unpacked(build: Build, blobs: readonly BuildBlob[]): readonly BuildBlob[] {

@@ -2,19 +2,21 @@
 
 import { advice } from '../../../base/core/advice.ts'
 import type { Digest } from '../../../base/core/digest.ts'
-import { type DiskUsage, estimateDiskBytes, spareBytes } from '../../../base/core/disk-space.ts'
+import { bytesLeftAfter, type DiskUsage, estimateDiskBytes } from '../../../base/core/disk-space.ts'
+import { StarlingError } from '../../../base/core/errors.ts'
 import { formatSize } from '../../../base/core/units.ts'
 
-/** @throws Error if the missing bytes of an image would exceed the disk limit, once unpacked */
+/** @throws StarlingError DISK_FULL if the missing bytes of an image would exceed the disk limit, once unpacked */
 export function checkDiskSpace(
   missingBytes: number,
   disk: DiskUsage | undefined,
   maxDiskPercent: number,
 ): void {
+  if (bytesLeftAfter(disk, maxDiskPercent, missingBytes) >= 0) return
   const neededBytes = estimateDiskBytes(missingBytes)
-  if (neededBytes <= spareBytes(disk, maxDiskPercent)) return
-  throw new Error(
-    `the image needs about ${formatSize(neededBytes)}, which would raise disk usage above ${maxDiskPercent}%; free disk space or increase --max-disk`,
+  throw new StarlingError(
+    'DISK_FULL',
+    `the image needs about ${formatSize(neededBytes)}, which would raise disk usage above ${maxDiskPercent}%`,
   )
 }
 

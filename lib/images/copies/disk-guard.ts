@@ -1,0 +1,104 @@
+// Measures the image disks while a copy is written. No estimate is enough, because a layer can unpack to a thousand times its size, and
+// other programs write too.
+
+import { setTimeout as delay } from 'node:timers/promises'
+import { advice } from '../../base/core/advice.ts'
+import type { NodeConfig } from '../../base/core/config.ts'
+import { type DiskUsage, exceededDisk, spareBytes } from '../../base/core/disk-space.ts'
+import { StarlingError } from '../../base/core/errors.ts'
+import type { ImageWriter } from '../../base/core/image-writer.ts'
+import { diskUsageAt } from './disk-watch.ts'
+
+const intervalMs = 20
+/** A stream is measured again after this many bytes. */
+const stepBytes = 4 * 2 ** 20
+
+export type MeasureDisk = () => Promise<DiskUsage | undefined>
+
+export const isDiskFull = (error: unknown) => error instanceof StarlingError && error.code === 'DISK_FULL'
+
+/**
+ * Runs work that makes containerd write, and aborts it if a disk passes the limit. The caller must then remove what was written.
+ * @throws StarlingError DISK_FULL, also if the work has completed above the limit
+ */
+export async function watchingDisks<T>(
+  measure: MeasureDisk,
+  maxDiskPercent: number,
+  work: (signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const [full, ended] = [new AbortController(), new AbortController()]
+  const before = await measure()
+  async function check(): Promise<void> {
+    const reason = exceededDisk(before, await measure(), maxDiskPercent)
+    if (reason !== undefined) full.abort(new StarlingError('DISK_FULL', reason))
+  }
+  async function watch(): Promise<void> {
+    const signal = AbortSignal.any([full.signal, ended.signal])
+    while (await delay(intervalMs, true, { signal }).catch(() => false)) await check()
+  }
+  const watching = watch()
+  try {
+    const result = await work(full.signal)
+    await check()
+    return result
+  } finally {
+    ended.abort()
+    await watching
+    full.signal.throwIfAborted()
+  }
+}
+
+/** Returns a function that wraps the streams of one copy. They throw `error` before they raise the usage of the blobs' disk too far. */
+export function limitStreams(measure: MeasureDisk, maxDiskPercent: number, error: () => Error) {
+  let leftBytes = 0
+  return async function* (source: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+    for await (const chunk of source) {
+      // The store discards the blobs that it already has, so only a measurement shows what is left.
+      if (leftBytes < chunk.length)
+        leftBytes = Math.min(spareBytes(await measure(), maxDiskPercent), chunk.length + stepBytes)
+      leftBytes -= chunk.length
+      if (leftBytes < 0) throw error()
+      yield chunk
+    }
+  }
+}
+
+/** Returns a writer whose blobs pass through `limited`. A failed transaction removes them. */
+export function limitWriter(writer: ImageWriter, limited: ReturnType<typeof limitStreams>): ImageWriter {
+  return {
+    ...writer,
+    async begin() {
+      const transaction = await writer.begin()
+      return {
+        addBlob: (source) => transaction.addBlob(limited(source)),
+        sizeOf: (digest) => transaction.sizeOf(digest),
+        readSmall: (digest) => transaction.readSmall(digest),
+        publish: (blobs, images) => transaction.publish(blobs, images),
+        close: () => transaction.close(),
+      }
+    },
+  }
+}
+
+/** Limits the writer of a node's own import. A host without pods has none to evict, so it may fill its disk. */
+export async function belowEviction(
+  writer: ImageWriter,
+  { store, maxDiskPercent }: { readonly store: NodeConfig['store']; readonly maxDiskPercent?: number },
+): Promise<ImageWriter> {
+  if (store.type !== 'containerd' || maxDiskPercent === undefined) return writer
+  const { podsContentPath } = await import('../../adapters/stores/containerd/cri-pods.ts')
+  const path = await podsContentPath(store).catch(() => undefined)
+  if (path === undefined) return writer
+  const error = () =>
+    new StarlingError(
+      'DISK_FULL',
+      `the import would raise the usage of the disk of ${path} above ${maxDiskPercent}%, where the kubelet evicts pods`,
+      {
+        hint: `free disk space; if the kubelet evicts pods later, raise ${advice.key('keepUsed.evictionPercent')}`,
+      },
+    )
+  return limitWriter(
+    writer,
+    limitStreams(() => diskUsageAt(path), maxDiskPercent, error),
+  )
+}
