@@ -1,6 +1,6 @@
 // The requests for a node's pods. Finished pods stay until their owner deletes them, so no list may grow with their number.
 
-import type { ListingOptions, PodName } from '../../base/core/pods.ts'
+import type { ListingOptions, NamedPod } from '../../base/core/pods.ts'
 import { type ApiClient, ResponseTooLargeError, responseError } from './api-client.ts'
 
 /** One page covers a node's pods, because the API server finds later pages without its index of nodes. */
@@ -19,7 +19,7 @@ const phaseSelectors = {
 
 export interface PodQuery extends Omit<ListingOptions, 'onResponse'> {
   readonly node: string
-  readonly only?: PodName | undefined
+  readonly only?: NamedPod | undefined
 }
 
 export interface PodList<Item> {

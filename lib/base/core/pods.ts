@@ -35,7 +35,7 @@ export interface PodFacts {
   readonly pullErrors: readonly string[]
 }
 
-export type PodName = Pick<PodFacts, 'namespace' | 'name'>
+export type NamedPod = Pick<PodFacts, 'namespace' | 'name'>
 
 /** A decision on access to an image needs the current, unfinished pods of this node, which are the default. */
 export interface ListingOptions {
@@ -50,7 +50,7 @@ export interface ListingOptions {
 }
 
 /** Lists this node's unfinished pods, or only the one with this name, in any phase. Throws if the API server does not respond. */
-export type ListPods = (only?: PodName, options?: ListingOptions) => Promise<PodFacts[]>
+export type ListPods = (only?: NamedPod, options?: ListingOptions) => Promise<PodFacts[]>
 
 /** Throws if the API server does not respond, or has no such namespace. */
 export type ReadNamespace = (name: string) => Promise<{ readonly createdMs: number }>

@@ -3,7 +3,7 @@
 import { hash } from 'node:crypto'
 import { type ApiClient, responseError } from '../../adapters/kubernetes/api-client.ts'
 import { readPodList } from '../../adapters/kubernetes/pod-lists.ts'
-import type { PodName } from '../../base/core/pods.ts'
+import type { NamedPod } from '../../base/core/pods.ts'
 import type { WorkloadPod } from './plan/planner.ts'
 
 interface Container {
@@ -44,7 +44,7 @@ export interface PodSpecFacts extends Omit<WorkloadPod, 'builds' | 'snapshotter'
  * Returns this node's unfinished pods by UID, or only the one with this name. A pod of no covered workload has the value undefined. The
  * complete list comes from the API server's cache, so it may lack a new pod. Throws if the request fails.
  */
-export type ReadPods = (only?: PodName) => Promise<Map<string, PodSpecFacts | undefined>>
+export type ReadPods = (only?: NamedPod) => Promise<Map<string, PodSpecFacts | undefined>>
 
 export function podReader(send: ApiClient, node: string, signal: AbortSignal): ReadPods {
   const entryOf = (pod: Pod) => [pod.metadata.uid, specFactsOf(pod)] as const

@@ -24,9 +24,9 @@ import type { NewEvent } from '../../mirror/activity/event-log.ts'
 import type { Transfers } from '../../mirror/activity/transfers.ts'
 import type { PeerNetwork } from '../../mirror/wiring/peer-network-parts.ts'
 import { imageDisks } from '../copies/disk-watch.ts'
+import type { Measured } from './image-fetcher.ts'
 import { createSpreadService, type SpreadOptions, type SpreadService } from './service.ts'
 import type { SpreadUpstream } from './upstream.ts'
-import type { Measured } from './worker.ts'
 
 const maxHolders = 1000
 

@@ -1,42 +1,16 @@
-import { setTimeout as delay } from 'node:timers/promises'
-import type { Digest } from '../../base/core/digest.ts'
-import type { DiskUsage } from '../../base/core/disk-space.ts'
-import { describeError, StarlingError } from '../../base/core/errors.ts'
+import { describeError } from '../../base/core/errors.ts'
 import type { PeerId } from '../../base/core/peer-id.ts'
-import type { Clock, Logger, Metrics } from '../../base/core/ports.ts'
+import type { Logger, Metrics } from '../../base/core/ports.ts'
 import { parseReference, type Reference } from '../../base/core/reference.ts'
-import type {
-  ImagePuller,
-  SpreadItem,
-  SpreadItemState,
-  SpreadOrder,
-  SpreadReport,
-  SpreadsView,
-} from '../../base/core/spread.ts'
-import { isDiskFull, watchingDisks } from '../copies/disk-guard.ts'
+import type { ImagePuller, SpreadOrder, SpreadReport, SpreadsView } from '../../base/core/spread.ts'
+import { ImageFetcher, type ImageFetcherOptions, type SpreadTask } from './image-fetcher.ts'
 import { PinTimer } from './pin-timer.ts'
-import { checkDiskSpace, checkImport } from './plan/refusals.ts'
-import { explainPullError, type PulledImage, pullCurrentTag, type SpreadUpstream } from './upstream.ts'
+import { checkImport } from './plan/refusals.ts'
 
 /** An order that is not renewed within this time is cancelled, because its coordinator is gone. */
 const renewalTimeoutMs = 15_000
-const checkIntervalMs = 300
-/** Pulls can fail transiently, for example when the serving peer leaves. */
-const maxAttempts = 5
-const retryMs = 500
-/**
- * How long to wait for the resolving node to announce the manifest. An earlier pull would go to the registry, which may need credentials
- * that only the resolving node has.
- */
-const announcedMs = 3_000
 /** Maximum number of concurrent orders on one node. */
 const maxOrders = 16
-
-/** The stored and total bytes of an image for this node's platform. */
-export interface Measured {
-  readonly bytes: number
-  readonly sizeBytes: number
-}
 
 export interface SpreadEvent {
   readonly code: 'begun' | 'done' | 'broken'
@@ -44,45 +18,22 @@ export interface SpreadEvent {
   readonly text: string
 }
 
-export interface SpreadWorkerOptions {
+export interface SpreadWorkerOptions extends ImageFetcherOptions {
   /** Opened with the first order. @throws StarlingError STORE_UNAVAILABLE */
   readonly puller: () => Promise<ImagePuller>
-  /** The first manifest of the repository that containerd requested from the mirror after the Unix time `sinceMs`. */
-  readonly requestedRoot: (reference: Reference, sinceMs: number) => Digest | undefined
-  /** Returns undefined while no node serves the manifest. */
-  readonly measure: (reference: Reference, digest: Digest) => Promise<Measured | undefined>
-  /** The file systems that store images, or undefined if they are unknown. */
-  readonly disk: () => Promise<DiskUsage | undefined>
   /** Limits the download rate from peers. Undefined restores the configured limit. */
   readonly limit: (bytesPerSecond: number | undefined) => void
-  readonly upstream: SpreadUpstream
   readonly isPrivate: (reference: Reference) => boolean
-  /** The digest to which an import points a name on this node. */
-  readonly importedDigest: (name: string) => Promise<Digest | undefined>
   readonly nameOf: (peerId: PeerId) => string
   /** Publishes an event for `starling events` and the dashboard. */
   readonly emit: (event: SpreadEvent) => void
-  readonly clock: Clock
   readonly log: Logger
   readonly metrics: Metrics
 }
 
-interface Task {
-  readonly reference: Reference
-  /** From the latest version of the order. */
-  item: SpreadItem
-  state: SpreadItemState
-  digest: Digest | undefined
-  measured: Measured | undefined
-  reason: string | undefined
-  warning?: string | undefined
-  /** Cancels the pull. */
-  stop: AbortController
-}
-
 interface Running {
   order: SpreadOrder
-  readonly tasks: Map<string, Task>
+  readonly tasks: Map<string, SpreadTask>
   renewedMs: number
   isBusy: boolean
 }
@@ -92,6 +43,7 @@ export class SpreadWorker {
   readonly #options: SpreadWorkerOptions
   readonly #orders = new Map<string, Running>()
   readonly #pins: PinTimer
+  readonly #fetcher: ImageFetcher
   #puller: Promise<ImagePuller> | undefined
   #limit: number | undefined
   #timer: NodeJS.Timeout | undefined
@@ -99,6 +51,7 @@ export class SpreadWorker {
   constructor(options: SpreadWorkerOptions) {
     this.#options = options
     this.#pins = new PinTimer(options)
+    this.#fetcher = new ImageFetcher(options)
   }
 
   /** Restores the pins that the last shutdown suspended, and removes those that have expired since. */
@@ -238,7 +191,7 @@ export class SpreadWorker {
     this.#limit = next
   }
 
-  async #advance(task: Task, { order }: Running): Promise<void> {
+  async #advance(task: SpreadTask, { order }: Running): Promise<void> {
     const { log, metrics, clock } = this.#options
     const { name } = task.item
     try {
@@ -247,7 +200,7 @@ export class SpreadWorker {
       const puller = await this.#open()
       if (task.state === 'waiting') {
         task.state = 'pulling'
-        await this.#fetch(task, order, puller)
+        await this.#fetcher.fetch(task, order, puller)
         task.state = 'fetched'
       }
       if (!task.item.named || task.digest === undefined) return
@@ -269,120 +222,9 @@ export class SpreadWorker {
       this.#options.emit({ code: 'broken', subject: name, text })
     }
   }
-
-  /** Stores the image. If it does not fit on the disks, nothing of it remains. */
-  async #fetch(task: Task, order: SpreadOrder, puller: ImagePuller): Promise<void> {
-    const undo = await puller.prepareUndo?.(task.reference)
-    try {
-      await watchingDisks(this.#options.disk, order.maxDiskPercent, async (full) => {
-        const signal = AbortSignal.any([task.stop.signal, full])
-        const { digest, warning } = await this.#pull(task, order, puller, signal)
-        task.digest = digest
-        task.warning = warning
-        task.measured = await this.#options.measure(task.reference, digest)
-        if (order.complete === true) await this.#fetchSkippedLayers(task, digest, puller, signal)
-      })
-    } catch (cause) {
-      if (!isDiskFull(cause)) throw cause
-      await undo?.(task.digest)
-      throw new Error(`${describeError(cause)}; free disk space or increase --max-disk`, { cause })
-    }
-  }
-
-  /**
-   * Containerd does not download a layer whose snapshot exists or is mounted lazily, but a node needs every blob to serve
-   * the image. The copy from peers comes first, because it needs no authorization by the registry.
-   */
-  async #fetchSkippedLayers(
-    task: Task,
-    digest: Digest,
-    puller: ImagePuller,
-    signal: AbortSignal,
-  ): Promise<void> {
-    await this.#untilAnnounced(task, digest)
-    for (const fetch of [puller.copy, puller.fetchLayers]) {
-      if (task.measured === undefined || task.measured.bytes >= task.measured.sizeBytes) return
-      if (fetch === undefined) continue
-      signal.throwIfAborted()
-      // After a failure, the reported size shows that the copy is incomplete.
-      task.reason = await fetch({ ...task.reference, tag: undefined, digest }, signal).then(
-        () => undefined,
-        describeError,
-      )
-      task.measured = (await this.#options.measure(task.reference, digest)) ?? task.measured
-    }
-  }
-
-  async #pull(
-    task: Task,
-    order: SpreadOrder,
-    puller: ImagePuller,
-    signal: AbortSignal,
-  ): Promise<PulledImage> {
-    const { upstream, importedDigest } = this.#options
-    const imported = await importedDigest(task.item.name)
-    const { name, digest = imported } = task.item
-    const warning =
-      digest === task.item.digest ? undefined : 'used the imported build, because an import defines this tag'
-    if (digest !== undefined) checkImport(name, digest, imported)
-    task.digest = digest
-    const wanted = digest === undefined ? task.reference : { ...task.reference, tag: undefined, digest }
-    if (digest !== undefined) await this.#untilAnnounced(task, digest)
-    // This node may have no credentials for the registry. The signed order then authorizes a direct copy from peers.
-    const retry = order.private && digest !== undefined ? (puller.copy ?? puller.pull) : puller.pull
-    for (let attempt = 1; ; attempt++) {
-      const tooLarge = new AbortController()
-      const pulled = new AbortController()
-      const watched = this.#watch(task, order, pulled.signal).catch((error) => tooLarge.abort(error))
-      try {
-        const pull = attempt === 1 ? puller.pull : retry
-        const cancelled = AbortSignal.any([signal, tooLarge.signal])
-        if (digest === undefined) return await pullCurrentTag(wanted, puller, upstream, cancelled)
-        return { digest: await pull(wanted, cancelled), ...(warning && { warning }) }
-      } catch (error) {
-        if (tooLarge.signal.aborted) throw tooLarge.signal.reason
-        const isFinal = error instanceof StarlingError && error.code === 'NOT_FOUND'
-        signal.throwIfAborted()
-        if (isFinal || attempt === maxAttempts) {
-          throw puller.usesRegistry
-            ? new Error(await explainPullError(error, wanted, upstream), { cause: error })
-            : error
-        }
-      } finally {
-        pulled.abort()
-        await watched
-      }
-      await delay(retryMs * attempt, undefined, { signal })
-    }
-  }
-
-  async #untilAnnounced(task: Task, digest: Digest): Promise<void> {
-    const untilMs = this.#options.clock.monotonicMs() + announcedMs
-    while (task.measured === undefined && this.#options.clock.monotonicMs() < untilMs) {
-      task.measured = await this.#options.measure(task.reference, digest)
-      if (task.measured === undefined) await delay(checkIntervalMs, undefined, { signal: task.stop.signal })
-    }
-  }
-
-  /** Tracks the digest, size and progress of a running pull. @throws Error if the image would exceed the disk limit */
-  async #watch(task: Task, order: SpreadOrder, signal: AbortSignal): Promise<void> {
-    const { clock, requestedRoot, measure, disk } = this.#options
-    const sinceMs = clock.wallMs()
-    let isChecked = false
-    while (!signal.aborted) {
-      task.digest ??= requestedRoot(task.reference, sinceMs)
-      if (task.digest !== undefined) {
-        task.measured = (await measure(task.reference, task.digest)) ?? task.measured
-        if (!isChecked && task.measured !== undefined)
-          checkDiskSpace(task.measured.sizeBytes - task.measured.bytes, await disk(), order.maxDiskPercent)
-        isChecked = task.measured !== undefined
-      }
-      await delay(checkIntervalMs, undefined, { signal }).catch(() => {})
-    }
-  }
 }
 
-function reportOf({ item, state, digest, measured, reason, warning }: Task): SpreadReport {
+function reportOf({ item, state, digest, measured, reason, warning }: SpreadTask): SpreadReport {
   return {
     name: item.name,
     state,
