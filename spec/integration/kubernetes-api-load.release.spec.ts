@@ -64,7 +64,7 @@ async function startApi(undo: AsyncDisposableStack, dir: string) {
   await writeFile(join(accountDir, 'token'), await control.kubectl('create', 'token', 'starling'))
   process.env.KUBERNETES_SERVICE_PORT = String((proxy.address() as AddressInfo).port)
 
-  async function send(method: string, path: string, document: object) {
+  async function send(method: string, path: string, document?: object) {
     const { body, headers } = jsonBody(document)
     const options = { method, body, ca: server.ca, headers: { ...headers, authorization: `Bearer ${token}` } }
     const response = await httpRequest(
@@ -152,7 +152,7 @@ it("the API server's load does not grow with a node's history", { skip }, async 
     })
     assert.equal(results.at(-1), image.config.digest)
     assert.ok(bytes < 5e6)
-    await send('DELETE', 'namespaces/team-1/pods/new', { gracePeriodSeconds: 0 })
+    await send('DELETE', 'namespaces/team-1/pods/new?gracePeriodSeconds=0')
   })
 
   await t.test('a pod with a mistyped tag costs at most 100 KB a minute', async (t) => {
