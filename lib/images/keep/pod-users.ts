@@ -50,7 +50,7 @@ export class PodUsers {
   readonly #options: PodUsersOptions
   /** By `keyOf`. */
   #known = new Map<string, Sighting>()
-  /** The unread uses of pods that had finished before the start, by `keyOf`. Undefined until the start's lists have succeeded. */
+  /** The uses that the start's lists have lacked, by `keyOf`. Those that have ended are read slowly. Undefined until the start's lists have succeeded. */
   #backlog: Set<string> | undefined
   #nextBacklogMs = 0
   #hasFailed = false
@@ -87,7 +87,7 @@ export class PodUsers {
     if (uses.some(({ isEnded }) => isEnded)) await this.#readList(uses, 'any', false)
     if (unknown().some(({ isEnded }) => !isEnded)) await this.#readList(uses, 'unfinished', false)
     this.#nextBacklogMs = this.#options.clock.monotonicMs() + backlogIntervalMs
-    return new Set(unknown().flatMap((use) => (use.isEnded ? keyOf(use) : [])))
+    return new Set(unknown().map(keyOf))
   }
 
   /** Reads each new pod, and checks once in each step that a running pod still exists. */
@@ -113,14 +113,12 @@ export class PodUsers {
     await this.#readPod(uses.filter(({ pod }) => pod.uid === next.pod.uid))
   }
 
-  /** The backlog, newest first. One pod stands for all finished pods of its namespace that have run the same image. */
+  /** The unread uses, newest first. One pod stands for all finished pods of its namespace that have run the same image. */
   #backlogOf(uses: readonly PodUse[]): PodUse[] {
     const groupOf = ({ pod, image }: PodUse) => `${pod.namespace} ${image}`
     const covered = new Set(uses.flatMap((use) => (this.#known.get(keyOf(use))?.user ? groupOf(use) : [])))
     return uses
-      .filter(
-        (use) => this.#backlog?.has(keyOf(use)) && !this.#known.has(keyOf(use)) && !covered.has(groupOf(use)),
-      )
+      .filter((use) => !this.#known.has(keyOf(use)) && !covered.has(groupOf(use)))
       .sort((a, b) => b.lastUsedMs - a.lastUsedMs)
   }
 

@@ -78,6 +78,10 @@ describe('a list of several pages', () => {
       assert.equal((await serve(1700)(undefined, { phase })).length, 250)
   })
 
+  it('never ends early for a named pod, whose absence must be certain', async () => {
+    assert.equal((await serve(251)({ namespace: 'shop', name: 'api' })).length, 251)
+  })
+
   it('is not repeated after another failure', async ({ mock }) => {
     const send = mock.fn(async () => ({ status: 429, text: '' }))
     await assert.rejects(podLister(send, 'node-1', signal)())

@@ -163,7 +163,7 @@ describe('the requests of a node with many pods', () => {
   it('are one a minute for other finished pods, newest first, and delay no new pod', async () => {
     const { node, add, report } = startNode()
     add(252, 'job', { isFinished: true })
-    assert.partialDeepStrictEqual(await report(), { isComplete: false, unknown: 2 })
+    assert.partialDeepStrictEqual(await report(), { isComplete: false, unknown: 2, requests: ['any'] })
     add(1, 'new', { isFinished: true })
     assert.deepEqual((await report()).requests, ['new-0', 'namespace'])
     node.nowMs += 60_000
@@ -179,6 +179,15 @@ describe('the requests of a node with many pods', () => {
     await report()
     node.uses = node.uses.slice(-1).map((use) => ({ ...use, isEnded: false }))
     assert.equal((await report()).unknown, 0)
+  })
+
+  it('include no list for pods that have already finished, since it would lack them', async () => {
+    const { add, report } = startNode()
+    add(2, 'web')
+    await report()
+    add(9, 'job', { isFinished: true })
+    const { unknown, requests } = await report()
+    assert.deepEqual([unknown, requests.includes('unfinished')], [0, false])
   })
 
   it('repeat the start after a failure', async () => {
@@ -205,6 +214,8 @@ describe('the requests of a node with many pods', () => {
     add(2, 'web')
     node.pods = node.pods.map((pod, index) => ({ ...pod, [index === 0 ? 'namespace' : 'name']: 'other' }))
     assert.equal((await report()).unknown, 2)
+    node.nowMs = stepMs
+    assert.deepEqual((await report()).requests, [])
   })
 
   it("date a record within the life of its pod's own namespace", async () => {

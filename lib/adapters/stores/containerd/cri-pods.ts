@@ -61,5 +61,7 @@ export async function readPodFacts(socket: string): Promise<{ hasSandboxes: bool
  */
 export async function podsContentPath({ socket, contentPath }: ContainerdStoreConfig) {
   using client = new ContainerdClient(socket)
-  return (await listSandboxes(client)).length === 0 ? undefined : (contentPath ?? (await client.contentPath()))
+  return (await listSandboxes(client)).length === 0
+    ? undefined
+    : (contentPath ?? (await client.contentPath()))
 }
