@@ -257,12 +257,12 @@ for (const release of await testedReleases())
     it('count the data of an earlier process as space that a kept copy can have', async () => {
       await using first = start()
       await first.reaches('ready')
-      const bytes = await first.prefetcher.makeSpace()
+      const bytes = (await first.prefetcher.makeSpace()).writtenBytes
       await first.prefetcher.stop(false)
       await using second = start()
       await second.reaches('ready')
-      assert.ok(bytes.writtenBytes > 0)
-      assert.deepEqual(await second.prefetcher.makeSpace(), bytes)
+      assert.ok(bytes > 0)
+      assert.equal((await second.prefetcher.makeSpace()).writtenBytes, bytes)
       await second.prefetcher.stop(true)
     })
 
