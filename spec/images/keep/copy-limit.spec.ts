@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { diskLimits } from '../../../lib/base/core/disk-space.ts'
-import { admit, excess, maxCopies, type Space } from '../../../lib/images/keep/plan/space.ts'
+import { admit, excess, type Space } from '../../../lib/images/keep/plan/space.ts'
 import type { SizedCopy } from '../../../lib/images/keep/plan/value.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
 
+const maxCopies = 20
 const ample: Space = {
+  maxCopies,
   disk: { sizeBytes: 1e12, freeBytes: 9e11 },
   limits: diskLimits(),
   budgetBytes: { use: 1e9, rule: 1e9 },
