@@ -40,3 +40,17 @@ it('a node releases only the copies beyond that number', () => {
   assert.deepEqual(excess(full, ample), none)
   assert.deepEqual(excess([...full, newest], ample), { ...none, overBudget: [usedAt(1)] })
 })
+
+it('a blob takes disk space once, however many copies have it, and already while it is downloaded', () => {
+  // The disk has 100 bytes left for copies.
+  const space = { ...ample, disk: { sizeBytes: 1000, freeBytes: 300 } }
+  const withBlob = (second: number, seed: string, sizeBytes: number) => ({
+    ...usedAt(second),
+    blobs: [{ digest: fakeDigest(seed), sizeBytes }],
+  })
+  const held = [withBlob(2, 'shared', 200)]
+  assert.deepEqual(admit(withBlob(1, 'shared', 200), held, space), [])
+  const awaiting = { ...space, isStored: () => false }
+  const [added, arriving] = [withBlob(1, 'added', 60), [withBlob(2, 'arriving', 60)]]
+  assert.deepEqual([admit(added, arriving, space), admit(added, arriving, awaiting)], [[], undefined])
+})
