@@ -1,8 +1,8 @@
-// Pre-pulls and imports on small file systems, with a real containerd.
+// Pre-pulls on small file systems, with a real containerd.
 
 import assert from 'node:assert/strict'
 import { statfsSync } from 'node:fs'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it, type TestContext } from 'node:test'
 import { hasRootIn } from '../../lib/adapters/stores/containerd/snapshot-disk.ts'
@@ -10,18 +10,15 @@ import { readMounts } from '../../lib/base/system/mounts.ts'
 import { mountDisk } from '../robustness/disk.ts'
 import { skippedWithoutContainers } from '../support/container-probe.ts'
 import { openCri } from '../support/cri/client.ts'
-import { eventually } from '../support/eventually.ts'
-import { sleepingImage, toolImage } from '../support/kube/images.ts'
-import { writeOciArchive } from '../support/oci-files.ts'
+import { toolImage } from '../support/kube/images.ts'
 import { buildImage, type LayerSpec } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { registry, skipLab, startLab } from './containerd-lab.ts'
-import { fillTo, waiting } from './keep-lab.ts'
+import { fillTo } from './keep-lab.ts'
 
 const mib = 2 ** 20
-const sandboxImage = 'sandbox.test/pause:1'
 const zeros = (sizeMib: number): LayerSpec => ({ sizeBytes: sizeMib * mib, content: 'zeros', gzip: true })
 
 function percentOf(path: string): number {
@@ -42,7 +39,6 @@ async function startNode(t: TestContext, snapshotter: 'native' | 'overlayfs', is
       nodes: 1,
       cri: true,
       snapshotter,
-      sandboxImage,
       diskOf: () => disk,
       ...(!isSplit && { mirrors: ['*'], configure: (config) => ({ ...config, manageHosts: true }) }),
     }),
@@ -78,7 +74,7 @@ async function startNode(t: TestContext, snapshotter: 'native' | 'overlayfs', is
     assert.deepEqual([outcome.code, outcome.isFreed, (await cri.images()).length], [1, true, images])
     assert.doesNotMatch(await containerd.ctr('leases', 'list'), /starling-(spread|import)/)
   }
-  return { undo, dir, disk, snapshots, lab, containerd, cri, run, spread, assertRefused }
+  return { dir, disk, snapshots, lab, containerd, cri, spread, assertRefused }
 }
 
 for (const snapshotter of ['overlayfs', 'native'] as const)
@@ -134,24 +130,4 @@ it('a pre-pull stops before its files use up the inodes', { skip: skipLab }, asy
   }))
   await assertRefused(await spread('files', [{ sizeBytes: 0, gzip: true, files }]), /inodes/)
   assert.ok(statfsSync(snapshots).ffree > 4900)
-})
-
-it('an import stops before the eviction of pods, but not on a host without any', {
-  skip: skipLab,
-}, async (t) => {
-  const { undo, dir, disk, lab, containerd, cri, run, assertRefused } = await startNode(t, 'overlayfs', false)
-  if (await skippedWithoutContainers(t, containerd, dir)) return
-  const file = join(dir, 'app.tar')
-  const image = await buildImage({ seed: 'import', layers: [{ sizeBytes: 60 * mib }] })
-  await writeOciArchive(file, [{ name: `${registry}/imported:1`, image }])
-  await lab.import(0, sandboxImage, await sleepingImage('sandbox'))
-  await fillTo(disk, 78)
-  await mkdir(join(dir, 'logs'))
-  {
-    await using pod = undo.use(new AsyncDisposableStack())
-    const id = await eventually(() => cri.runSandbox('pod', join(dir, 'logs')), waiting)
-    pod.defer(() => cri.removeSandbox(id))
-    await assertRefused(await run('import', file), /evicts pods/, 1)
-  }
-  assert.equal((await run('import', file)).code, 0)
 })

@@ -2,12 +2,9 @@
 // other programs write too.
 
 import { setTimeout as delay } from 'node:timers/promises'
-import { advice } from '../../base/core/advice.ts'
-import type { NodeConfig } from '../../base/core/config.ts'
 import { type DiskUsage, exceededDisk, spareBytes } from '../../base/core/disk-space.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import type { ImageWriter } from '../../base/core/image-writer.ts'
-import { diskUsageAt } from './disk-watch.ts'
 
 const intervalMs = 20
 /** A stream is measured again after this many bytes. */
@@ -78,27 +75,4 @@ export function limitWriter(writer: ImageWriter, limited: ReturnType<typeof limi
       }
     },
   }
-}
-
-/** Limits the writer of a node's own import. A host without pods has none to evict, so it may fill its disk. */
-export async function belowEviction(
-  writer: ImageWriter,
-  { store, maxDiskPercent }: { readonly store: NodeConfig['store']; readonly maxDiskPercent?: number },
-): Promise<ImageWriter> {
-  if (store.type !== 'containerd' || maxDiskPercent === undefined) return writer
-  const { podsContentPath } = await import('../../adapters/stores/containerd/cri-pods.ts')
-  const path = await podsContentPath(store).catch(() => undefined)
-  if (path === undefined) return writer
-  const error = () =>
-    new StarlingError(
-      'DISK_FULL',
-      `the import would raise the usage of the disk of ${path} above ${maxDiskPercent}%, where the kubelet evicts pods`,
-      {
-        hint: `free disk space; if the kubelet evicts pods later, raise ${advice.key('keepUsed.evictionPercent')}`,
-      },
-    )
-  return limitWriter(
-    writer,
-    limitStreams(() => diskUsageAt(path), maxDiskPercent, error),
-  )
 }

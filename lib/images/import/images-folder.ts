@@ -182,7 +182,6 @@ export function createImagesFolder(options: ImagesFolderOptions): ImagesFolder {
       path: join(config.images.dir, file.name),
       store,
       platform,
-      maxDiskPercent: config.diskLimits.write,
       known: similar,
       done: again && !isStoreReplaced ? before.images.filter(({ name }) => !missing.has(name)) : [],
       mirror: mirrorOf(config),

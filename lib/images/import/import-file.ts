@@ -3,13 +3,10 @@ import { type NamedDigest, planImages, targetOf } from '../../base/archive/plan-
 import type { NodeConfig } from '../../base/core/config.ts'
 import { StarlingError } from '../../base/core/errors.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
-import { belowEviction } from '../copies/disk-guard.ts'
 import { inTransaction, withWriter } from '../copies/writer.ts'
 
 export interface ImportFileJob extends Pick<ImportOptions, 'path' | 'platform' | 'name' | 'others'> {
   readonly store: NodeConfig['store']
-  /** The disk usage at which the import stops, if the node has pods. */
-  readonly maxDiskPercent?: number
 }
 
 /**
@@ -47,12 +44,7 @@ export async function importFile(
 ): Promise<ImportedArchive> {
   // A node imports in a worker, so its main thread never needs the decompressors.
   const { importArchive } = await import('../../base/archive/import-archive.ts')
-  return withWriter(job.store, async (writer) =>
-    importArchive({
-      ...job,
-      writer: await belowEviction(writer, job),
-      hostPlatform: hostPlatform(),
-      onProgress,
-    }),
+  return withWriter(job.store, (writer) =>
+    importArchive({ ...job, writer, hostPlatform: hostPlatform(), onProgress }),
   )
 }

@@ -7,7 +7,6 @@ import type { ImageTarget, ImageWriter, ImportTransaction, Labels } from '../../
 import type { Platform } from '../../base/core/platform.ts'
 import { parseReference } from '../../base/core/reference.ts'
 import { hostPlatform } from '../../base/system/host-platform.ts'
-import { belowEviction } from '../copies/disk-guard.ts'
 import { MirrorClient } from '../copies/mirror-client.ts'
 import { inTransaction, openWriter } from '../copies/writer.ts'
 import { pullImage } from '../pull/pull-image.ts'
@@ -44,7 +43,7 @@ export async function importList(
   const done = new Map(job.done.map((image) => [image.name, image]))
   const images: NamedDigest[] = []
   const waiting: { name: string; reason: string }[] = []
-  const writer = await belowEviction(await openWriter(job.store), job)
+  const writer = await openWriter(job.store)
   using mirror = job.mirror === undefined ? undefined : await MirrorClient.open(job.mirror)
   const progress = { readBytes: 0, totalBytes: 0 }
   const reportProgress = () => onProgress({ ...progress, images: names.length })

@@ -1,4 +1,3 @@
-import type { ContainerdStoreConfig } from '../../../base/core/config.ts'
 import type { PodSandbox, RunningContainer } from '../../../base/core/pods.ts'
 import { ContainerdClient, isUnimplemented } from './client.ts'
 import { methodOf } from './protocol.ts'
@@ -53,15 +52,4 @@ export async function readPodFacts(socket: string): Promise<{ hasSandboxes: bool
     return []
   })
   return { hasSandboxes: sandboxes.length > 0, pidns: (await client.process()).pidns }
-}
-
-/**
- * The content directory of a containerd that has pods, or else undefined.
- * @throws StarlingError STORE_UNAVAILABLE
- */
-export async function podsContentPath({ socket, contentPath }: ContainerdStoreConfig) {
-  using client = new ContainerdClient(socket)
-  return (await listSandboxes(client)).length === 0
-    ? undefined
-    : (contentPath ?? (await client.contentPath()))
 }

@@ -109,7 +109,7 @@ async function importOne(
   onProgress: (progress: ImportProgress) => void,
 ): Promise<Imported & { readonly warnings: readonly string[] }> {
   const { isReferenceList } = await import('../../../images/import/reference-list.ts')
-  const job = { path: resolve(file), store: config.store, maxDiskPercent: config.diskLimits.write, ...rest }
+  const job = { path: resolve(file), store: config.store, ...rest }
   if (isReferenceList(file)) {
     const { importList } = await import('../../../images/import/import-list.ts')
     const { mirrorAccess } = await import('../../../adapters/hosts-toml/mirror-access.ts')
