@@ -63,11 +63,11 @@ export interface KeptCopy extends KeptImage {
 }
 
 /** The reasons why an image has too few copies. */
-export const shortages = ['no-space', 'copy-limit', 'incomplete', 'other-zones', 'no-node'] as const
+export const shortages = ['no-space', 'incomplete', 'other-zones', 'no-node'] as const
 export type Shortage = (typeof shortages)[number]
 
 /** The reasons why an image has lost its last copy. */
-export const lossCauses = ['displaced', 'no-space', 'copy-limit', 'nodes-gone'] as const
+export const lossCauses = ['displaced', 'no-space', 'nodes-gone'] as const
 export type LossCause = (typeof lossCauses)[number]
 
 export interface KeptBlob extends StoredBlob {

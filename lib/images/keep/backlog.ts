@@ -5,7 +5,8 @@ import { absenceMs } from '../copies/plan/long-lived.ts'
 import { buildMark, type KeepCluster, unkeptMark } from './plan/cluster.ts'
 import type { LocalBuild, LocalImages } from './plan/local-images.ts'
 import { restartMs } from './plan/memory.ts'
-import { type KeepPolicy, maxCopies, termsOf } from './plan/policy.ts'
+import { type KeepPolicy, termsOf } from './plan/policy.ts'
+import { maxCopies } from './plan/space.ts'
 
 /** A missed image cannot be repaired, so its warning ends by itself. */
 const reportMs = 900_000

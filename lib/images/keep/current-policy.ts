@@ -3,7 +3,7 @@ import type { NodeSettings } from '../../base/config/settings-watcher.ts'
 import type { Digest } from '../../base/core/digest.ts'
 import type { Subscribable } from '../../base/core/ports.ts'
 import { imageTests } from './keep-facts.ts'
-import { type KeepPolicy, maxCopies } from './plan/policy.ts'
+import type { KeepPolicy } from './plan/policy.ts'
 import type { ServerRules } from './server-rules.ts'
 
 interface PolicySources {
@@ -33,7 +33,6 @@ export function currentPolicy({
       rules: followsServers ? serverRules.current : config.keep,
       awaitsRules: followsServers && !serverRules.isKnown,
       diskLimits: config.diskLimits,
-      maxCopies,
       ...imageTests(config, imports(), isRemoving),
     }
     known = { inputs, policy }

@@ -42,8 +42,7 @@ export interface KeepReconcilerOptions extends KeeperOptions, WantedImagesOption
 
 /** The parts of the reconciler that its keeper uses. */
 export interface Planner extends ReleaseOptions, Pick<KeepFacts, 'registryOf'> {
-  /** Requests a plan in the next step: of one image, or else of all that have changed. */
-  onChange(name?: string): void
+  onChange(): void
   /** The tags that a new copy may have now. */
   tagsOf(image: KeptImage): readonly string[]
 }

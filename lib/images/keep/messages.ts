@@ -1,18 +1,13 @@
 // The JSON messages of `rpcProtocols.keep`. A reader skips unknown fields.
 
-import { encodeJson, parseJson } from '../../base/archive/documents.ts'
 import type { KeepConfig } from '../../base/core/config.ts'
 import { fieldsOf, isObject } from '../../base/core/is-object.ts'
 import { type KeptImage, parseKeptImage } from '../../base/core/kept-image.ts'
-import { type PeerRpc, rpcProtocols } from '../../base/core/messaging.ts'
-import type { PeerId } from '../../base/core/peer-id.ts'
 import { type Reference, tryParseReference } from '../../base/core/reference.ts'
 import { type KeepResponse, keepResponses } from './plan/placement.ts'
 
 const maxRules = 256
 const maxRuleCopies = 1000
-/** The peer reads the image's manifests before it responds. */
-const rpcOptions = { timeoutMs: 15_000, maxAnswerSizeBytes: 2 ** 18 }
 
 /**
  * - `isRunning`: a container of the image is running.
@@ -29,17 +24,6 @@ export interface KeepRequest extends Readonly<Partial<Record<(typeof flags)[numb
   readonly image: KeptImage
   /** The sender is serving pulls, so a download from it should pause. */
   readonly isPulling: boolean
-}
-
-/** Returns a function that sends a message to a peer, and resolves to its response. */
-export function requestSender(rpc: PeerRpc) {
-  return async (peerId: PeerId, message: unknown, timeoutMs = rpcOptions.timeoutMs): Promise<unknown> => {
-    const [frame] = await rpc.request(peerId, rpcProtocols.keep, encodeJson(message), {
-      ...rpcOptions,
-      timeoutMs,
-    })
-    return frame && parseJson(frame)
-  }
 }
 
 /** A server responds with its `KeepConfig`. */
@@ -61,14 +45,8 @@ export function parseRequest(value: unknown): KeepRequest | typeof rulesRequest 
   return { type, image, isPulling: value.isPulling === true, ...Object.fromEntries(set) }
 }
 
-/** `at-limit` travels as `full` with a flag, so that version 0.16.0 still reports the shortage. */
-export const responseMessage = (response: KeepResponse) =>
-  response === 'at-limit' ? { response: 'full', isAtLimit: true } : { response }
-
 export function parseResponse(value: unknown): KeepResponse {
-  const { response, isAtLimit } = fieldsOf(value)
-  if (response === 'full' && isAtLimit === true) return 'at-limit'
-  return keepResponses.find((known) => response === known) ?? 'declined'
+  return keepResponses.find((known) => isObject(value) && value.response === known) ?? 'declined'
 }
 
 export function parseRules(value: unknown): KeepConfig | undefined {

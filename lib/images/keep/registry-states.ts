@@ -2,7 +2,8 @@ import type { KeptImage } from '../../base/core/kept-image.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { TaskQueue } from '../../base/system/task-queue.ts'
-import { maxCopies, type RegistryState } from './plan/policy.ts'
+import type { RegistryState } from './plan/policy.ts'
+import { maxCopies } from './plan/space.ts'
 
 /** A result is used for this long. */
 const registryCheckMs = 30_000

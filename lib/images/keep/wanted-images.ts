@@ -4,7 +4,6 @@ import { type KeptImage, keptName, mergeKept } from '../../base/core/kept-image.
 import { type BlobName, isSameBlob } from '../../base/core/lookup.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { visitInSlices } from '../../base/system/slices.ts'
-import { TaskQueue } from '../../base/system/task-queue.ts'
 import type { KeepFacts } from './plan/image-plan.ts'
 import type { LocalBuild, LocalImages } from './plan/local-images.ts'
 import { ruleFor } from './plan/policy.ts'
@@ -20,7 +19,6 @@ export interface WantedImagesOptions {
 export class WantedImages {
   readonly #options: WantedImagesOptions
   readonly #images = new Map<string, KeptImage>()
-  readonly #updates = new TaskQueue()
   /** The builds that `#images` lacks. */
   #others: readonly LocalBuild[] = []
 
@@ -46,11 +44,7 @@ export class WantedImages {
   }
 
   /** Describes the builds again whose digest or repository has changed. */
-  update(changed: Changed, facts: KeepFacts): Promise<void> {
-    return this.#updates.run(() => this.#update(changed, facts))
-  }
-
-  async #update(changed: Changed, { policy, cluster, wallMs }: KeepFacts): Promise<void> {
+  async update(changed: Changed, { policy, cluster, wallMs }: KeepFacts): Promise<void> {
     const { local, describe, clock } = this.#options
     const outdated = changed && new Set(changed)
     for (const { digest, repository } of [...this.#images.values(), ...this.#others])

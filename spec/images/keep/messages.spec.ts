@@ -9,13 +9,7 @@ import {
   mergeKept,
 } from '../../../lib/base/core/kept-image.ts'
 import { parseStoredName } from '../../../lib/base/core/reference.ts'
-import {
-  parseRequest,
-  parseResponse,
-  parseRules,
-  responseMessage,
-} from '../../../lib/images/keep/messages.ts'
-import { keepResponses } from '../../../lib/images/keep/plan/placement.ts'
+import { parseRequest, parseResponse, parseRules } from '../../../lib/images/keep/messages.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { fc } from '../../support/fast-check.ts'
 
@@ -78,9 +72,4 @@ it('the largest record fits into a label of containerd', () => {
     reason: 'rule',
   }
   assert.ok((keptLabel + JSON.stringify(copy)).length <= 4096)
-})
-
-it('every response survives its message, and 0.16.0 reads the limit of copies as a lack of space', () => {
-  assert.deepEqual(keepResponses.map(responseMessage).map(parseResponse), keepResponses)
-  assert.equal(responseMessage('at-limit').response, 'full')
 })

@@ -10,12 +10,6 @@ const maxResolutionMs = 6 * 3_600_000
 /** The lease of a copy is the last resort for a node from which Starling is gone. Each rewrite renews it. */
 export const lease = { durationMs: 365 * 86_400_000, renewalMs: 30 * 86_400_000 }
 
-/**
- * The most copies on one node. Each takes about 20 KiB of memory. After a rollback, version 0.16.0 would delete any beyond this number,
- * even last ones.
- */
-export const maxCopies = 2000
-
 /** `none`: containerd has no host for the registry. `down` also covers a registry that Starling cannot reach. */
 export type RegistryState = 'up' | 'down' | 'none'
 
@@ -23,7 +17,6 @@ export interface KeepPolicy {
   readonly used: KeepUsedConfig | undefined
   readonly rules: KeepConfig | undefined
   readonly diskLimits: DiskLimits
-  readonly maxCopies: number
   /** The node has yet to learn the rules of its servers. */
   readonly awaitsRules: boolean
   /** Whether the image must not be shared, or has the copies of a declared import. */

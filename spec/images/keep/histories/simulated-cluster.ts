@@ -3,7 +3,7 @@ import { parseConfig } from '../../../../lib/base/config/config-file.ts'
 import type { StoreBlob, StoreImage } from '../../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import type { KeepCluster } from '../../../../lib/images/keep/plan/cluster.ts'
-import { type KeepPolicy, maxCopies } from '../../../../lib/images/keep/plan/policy.ts'
+import type { KeepPolicy } from '../../../../lib/images/keep/plan/policy.ts'
 import { fakeDigest } from '../../../support/fake-cluster.ts'
 import { changedRepositories } from './differences.ts'
 import { type NodeOptions, type SimulatedImage, SimulatedNode } from './simulated-node.ts'
@@ -17,7 +17,6 @@ export function policyOf(yaml: string): KeepPolicy {
     used: config.keepUsed,
     rules: config.keep,
     diskLimits,
-    maxCopies,
     awaitsRules: false,
     isExcluded: () => false,
     hasImports: () => false,
@@ -37,8 +36,6 @@ export class SimulatedCluster {
   deliver = (): Promise<unknown> => Promise.resolve()
   /** Every copy waits for it. */
   write: Promise<unknown> | undefined
-  /** Every change of an existing copy waits for it. */
-  rewrite: Promise<unknown> | undefined
   hasChanged = true
   isRegistryUp = true
   /** The registry fails only for these repositories. */

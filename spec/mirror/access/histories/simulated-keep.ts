@@ -8,7 +8,6 @@ import type { Clock } from '../../../../lib/base/core/ports.ts'
 import { readKeptContent } from '../../../../lib/images/keep/content.ts'
 import { buildDescriber, imageTests, keepCluster } from '../../../../lib/images/keep/keep-facts.ts'
 import { LocalImages } from '../../../../lib/images/keep/plan/local-images.ts'
-import { maxCopies } from '../../../../lib/images/keep/plan/policy.ts'
 import { KeepReconciler } from '../../../../lib/images/keep/reconciler.ts'
 import type { PeerNetwork } from '../../../../lib/mirror/wiring/peer-network-parts.ts'
 import { quiet } from '../../../cluster/catalog/replica/catalog-node.ts'
@@ -41,7 +40,6 @@ export function simulatedKeep({
     used: config.keepUsed,
     rules: undefined,
     awaitsRules: false,
-    maxCopies,
     ...imageTests(config, [], () => false),
   }
   const readerOf = (image: KeptImage) => (digest: Digest) => read({ ...image, digest })
