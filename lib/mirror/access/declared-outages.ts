@@ -88,7 +88,9 @@ export class DeclaredOutages implements Service {
 
   /** Adopts the cluster's declarations. One that has ended is repeated too, until none that it replaces can still be valid. */
   repeat(): void {
-    const { catalog, file, whileDeclared } = this.#options
+    const { catalog, file, isEnabled, whileDeclared } = this.#options
+    // If this node forgot the end of a declaration, a peer that has missed it could revive the declaration later.
+    if (!isEnabled()) return
     const registries = [...new Set([...this.#values.keys(), ...catalog.registries()])]
     const entries = registries.map((registry) => [registry, this.#latest(registry)] as const)
     this.#values = new Map(entries.filter(([, value]) => value > 0).slice(0, maxRegistries))

@@ -85,6 +85,19 @@ it('stays ended when a node returns that missed the end, even if the clock of th
   await Promise.all([returned.leave(), behind.leave()])
 })
 
+it('stays ended after a reload has briefly turned declarations off', async (t) => {
+  const { state, start } = createCluster(t)
+  const [ending, other] = [await start('ending'), await start('other')]
+  await ending.declare(registry, hourMs)
+  other.repeat()
+  await ending.declare(registry, 0)
+  state.isEnabled = false
+  ending.repeat()
+  state.isEnabled = true
+  assert.deepEqual([ending.has(registry), other.has(registry)], [false, false])
+  await Promise.all([ending.leave(), other.leave()])
+})
+
 it('does not count from a node whose clock is far ahead, or without the setting', async (t) => {
   const { state, start } = createCluster(t)
   const [ahead, other] = [await start('ahead', hourMs), await start('other')]
