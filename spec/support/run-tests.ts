@@ -24,6 +24,7 @@ import { type FileResult, type NameFilter, runFile, runTogether } from './test-r
 import { runConcurrently } from './test-run/schedule.ts'
 import { findSpecs, folderOf, schedulingOf, startsNodes, tierOf } from './test-run/spec-names.ts'
 import { describeFailures, type Part, printSummary, skipAnnotations } from './test-run/summary.ts'
+import { testedVersions } from './tested-versions.ts'
 
 /** One `FileResult` per line, with the duration of each test. `--rest` continues the file of the quick run. */
 const resultsFile = join(projectDir, '.tmp', 'test-results.ndjson')
@@ -73,7 +74,9 @@ function report(result: FileResult): void {
   appendFileSync(resultsFile, `${JSON.stringify(result)}\n`)
   const failures = describeFailures(result)
   const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}, ${seconds(result.cpuMs)} of CPU time`
-  print(`${failures === '' ? '✓' : '✗'} ${result.file} (${outcome})`)
+  print(
+    `${failures === '' ? '✓' : '✗'} ${result.file} (${[outcome, ...testedVersions(result.output)].join(', ')})`,
+  )
   if (failures !== '') print(failures)
 }
 

@@ -9,6 +9,7 @@ import { fetchRegistry } from '../cluster/registry-client.ts'
 import { eventually } from '../eventually.ts'
 import { endBy, type Outcome, runToEnd, startOwned } from '../processes.ts'
 import { projectDir } from '../project.ts'
+import { reportVersion } from '../tested-versions.ts'
 import type { KubePrograms } from './programs.ts'
 
 /** The fields of a Pod that tests read. */
@@ -216,6 +217,7 @@ export async function startControlPlane(
   start('kube-apiserver', ...apiServerFlags(dir, address), ...gates)
   // Helm needs this namespace, which the API server creates shortly after it starts.
   await waitFor('kube-apiserver', 'api/v1/namespaces/kube-system')
+  reportVersion(`Kubernetes ${JSON.parse(await read('version')).gitVersion}`)
   if (hosts === undefined) return controlPlane
   // The controller manager exits if this takes more than 10 s.
   await waitFor('kube-apiserver', 'healthz')

@@ -2,21 +2,13 @@
 
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'
-import { findOrFetch } from '../conda-programs.ts'
 import { eventually } from '../eventually.ts'
 import { startOwned } from '../processes.ts'
-import { skipWithout } from '../requirements.ts'
 import type { KubeCluster } from './cluster.ts'
 import type { KubeMachine } from './machine.ts'
 
 /** The address of the Service that `addDnsService` creates. */
 export const dnsServiceAddress = '10.250.0.10'
-
-/** Finds or downloads the program, or returns the reason to skip its tests. */
-export async function findKubeProxy(): ReturnType<typeof findOrFetch> {
-  const missing = skipWithout('iptables')
-  return missing === false ? findOrFetch('kube-proxy') : { missing }
-}
 
 /** Puts the cluster's name server behind a Service, so that it too depends on kube-proxy. */
 export async function addDnsService({ control, network }: KubeCluster): Promise<void> {

@@ -10,12 +10,13 @@ import { eventually } from '../eventually.ts'
 import { type KubeCluster, registryName, startKubernetes } from '../kube/cluster.ts'
 import type { Pod } from '../kube/control-plane.ts'
 import { nodeImageOfSize } from '../kube/images.ts'
-import { addDnsService, addServiceRoute, findKubeProxy, startKubeProxy } from '../kube/kube-proxy.ts'
+import { addDnsService, addServiceRoute, startKubeProxy } from '../kube/kube-proxy.ts'
 import { eksLayout, k3sLayout, type Layout } from '../kube/layouts.ts'
 import type { KubeMachine } from '../kube/machine.ts'
 import { findKubernetes, type KubePrograms } from '../kube/programs.ts'
 import { openWorkstation } from '../kube/workstation.ts'
 import type { PlatformImage } from '../oci-image.ts'
+import { skipWithout } from '../requirements.ts'
 import { prepareWorkloads, privatePort, workloadSelector } from './workloads.ts'
 
 export const layouts = { eks: eksLayout(3), k3s: k3sLayout } as const
@@ -36,14 +37,10 @@ export interface ScaleOutOptions {
   readonly scale: number
 }
 
-type Programs = KubePrograms & { readonly 'kube-proxy': string }
-
 /** Finds or downloads the programs, or returns the reason to skip the lab. */
-export async function findScaleOutPrograms(): Promise<Programs | { readonly missing: string }> {
-  const programs = await findKubernetes()
-  if ('missing' in programs) return programs
-  const proxy = await findKubeProxy()
-  return 'missing' in proxy ? proxy : { ...programs, 'kube-proxy': proxy.path }
+export async function findScaleOutPrograms(): Promise<KubePrograms | { readonly missing: string }> {
+  const missing = skipWithout('iptables')
+  return missing === false ? findKubernetes() : { missing }
 }
 
 /** Gives a machine what its cloud would: the route for Services, and the registries' CA. */
@@ -75,7 +72,7 @@ function blobBytesOf(images: readonly PlatformImage[]): number {
 }
 
 /** Starts the cluster without Starling and without workloads. */
-export async function openScaleOutLab(programs: Programs, options: ScaleOutOptions) {
+export async function openScaleOutLab(programs: KubePrograms, options: ScaleOutOptions) {
   await using undo = new AsyncDisposableStack()
   const layout = { binDir: (await newestContainerd()).binDir, ...layouts[options.layout] }
   const [cluster, nodeImage] = await Promise.all([
