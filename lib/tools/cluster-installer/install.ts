@@ -1,18 +1,20 @@
+import { isDeepStrictEqual } from 'node:util'
 import { version } from '../../base/system/version.ts'
 import { createNamespace, hasNamespace } from './namespace.ts'
 import { finishPause, reportPaused } from './pause.ts'
 import { pauseWarnings } from './pause-warnings.ts'
-import type { HelmRelease, InstallFacts, InstallPlan } from './plan/facts.ts'
+import type { HelmRelease, InstallFacts, InstallPlan, RequiredPath } from './plan/facts.ts'
 import { retainLayersOf } from './plan/layer-values.ts'
 import { manualChanges } from './plan/manual-changes.ts'
 import { shareAllOption } from './plan/mirror-values.ts'
-import type { KubeEvent, KubeObject, PodObject } from './plan/objects.ts'
+import type { DaemonSetObject, KubeEvent, KubeObject, PodObject } from './plan/objects.ts'
 import { oldPodProblems } from './plan/old-pods.ts'
 import { isPaused, isPausedByCommand, pausedValues, resumedValues } from './plan/paused.ts'
 import { chartPermissions, installerPermissions } from './plan/permissions.ts'
 import { inspectionRequest, planInstall } from './plan/plan.ts'
 import { type PodEffect, podEffect } from './plan/pod-effect.ts'
 import { sharedRegistries } from './plan/registry-policy.ts'
+import { requiredPaths } from './plan/required-paths.ts'
 import { restartFindings } from './plan/restarts.ts'
 import { roleChanges } from './plan/role-changes.ts'
 import { hasNeverStarted, nodeOf, podProblem } from './plan/rollout.ts'
@@ -131,19 +133,11 @@ export async function inspectAndPlan(
   const created: string[] = []
   try {
     if (!draft.values.image?.repository) await storeProgram(tools, program, (names) => created.push(...names))
-    const { skipped, ...results } = await inspectNodes(
-      session,
-      drafted.agent,
-      inspectionRequest(facts),
-      facts.nodes,
-    )
-    const inspected = { ...facts, ...results }
-    const proposed = planInstall(inspected)
-    if (results.inspections.size === 0)
-      throw new InstallProblems(
-        results.failures.length > 0 ? results.failures : [...skipped, ...proposed.warnings, noNode],
-      )
-    const planned = await renderRelease(tools, release, proposed.values)
+    let result = await inspectFor(session, facts, drafted.agent, requiredPaths(drafted))
+    // The inspection can move the required paths, for example to the actual data directory of K3s.
+    if (!isDeepStrictEqual(requiredPaths(result.planned), requiredPaths(drafted)))
+      result = await inspectFor(session, facts, drafted.agent, requiredPaths(result.planned))
+    const { skipped, inspected, proposed, planned } = result
     session.warn([
       ...skipped,
       ...proposed.warnings,
@@ -158,6 +152,28 @@ export async function inspectAndPlan(
     if (plan === undefined || !isApplied) await undo(created)
   }
   return plan
+}
+
+/**
+ * Inspects the nodes once, and renders the resulting plan.
+ * @throws InstallProblems if no node could be inspected
+ */
+async function inspectFor(
+  session: InstallerSession,
+  facts: InstallFacts,
+  agent: DaemonSetObject,
+  required: readonly RequiredPath[],
+) {
+  const request = { ...inspectionRequest(facts), requiredPaths: required }
+  const { skipped, ...results } = await inspectNodes(session, agent, request, facts.nodes)
+  const inspected = { ...facts, ...results }
+  const proposed = planInstall(inspected)
+  if (results.inspections.size === 0)
+    throw new InstallProblems(
+      results.failures.length > 0 ? results.failures : [...skipped, ...proposed.warnings, noNode],
+    )
+  const planned = await renderRelease(session.tools, facts.release, proposed.values)
+  return { skipped, inspected, proposed, planned }
 }
 
 /** @param written the release in a directory, which takes the place of Helm's */

@@ -198,3 +198,21 @@ for (const [title, config, certsDir] of [
     const request = { paths: {}, ports: [], managesHosts: true, retainLayers: false }
     assert.equal((await inspectNode(host.path, request)).paths.certsDir, certsDir)
   })
+
+it('reports the required paths that the host lacks, and follows its links', async () => {
+  await using host = await hostWith({
+    'pki/dated.pem': '',
+    'pki/current.pem': '-> /pki/dated.pem',
+    'pki/dangling.pem': '-> /etc/passwd',
+    'pki/loop.pem': '-> loop.pem',
+  })
+  using running = new DisposableStack()
+  running.defer((await startSmallContainerd(join(host.path, 'run/k0s'))).stop)
+  const required = (...names: string[]) =>
+    names.map((name) => ({ path: `/pki/${name}`, value: 'trust.kubelet' as const }))
+  const missing = required('dangling.pem', 'absent.pem', 'dated.pem/below')
+  // Any other error leaves it unknown whether a path exists.
+  const requiredPaths = [...required('current.pem', 'loop.pem'), ...missing]
+  const request = { paths: {}, ports: [], managesHosts: true, requiredPaths }
+  assert.deepEqual((await inspectNode(host.path, request)).missingPaths, missing)
+})

@@ -31,6 +31,13 @@ export interface ContainerdPaths {
   readonly certsDir: string
 }
 
+/** A host path that must exist before Starling's pod can start. */
+export interface RequiredPath {
+  readonly path: string
+  /** The chart's value that names it. */
+  readonly value: 'trust.kubelet' | 'extraVolumes'
+}
+
 export interface InspectionRequest {
   /** The paths that the values specify. The node detects the others. */
   readonly paths: Partial<ContainerdPaths>
@@ -39,6 +46,7 @@ export interface InspectionRequest {
   /** Whether the plan would turn on `retainLayers` for a node that needs it. */
   readonly retainLayers?: boolean
   readonly ports: readonly number[]
+  readonly requiredPaths?: readonly RequiredPath[]
 }
 
 /** All that leaves a node during the inspection. It has no field for an endpoint, a header or a file's content. */
@@ -54,6 +62,8 @@ export interface NodeInspection {
   readonly readsDockerCerts?: boolean
   /** Such as `TCP 5002`. */
   readonly takenPorts: readonly string[]
+  /** The required paths that are known not to exist. */
+  readonly missingPaths?: readonly RequiredPath[]
   readonly registries: readonly RegistryFile[]
   readonly caFiles: readonly string[]
   readonly containerd: readonly CheckLine[]

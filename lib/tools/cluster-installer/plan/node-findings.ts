@@ -1,10 +1,16 @@
 import { isInSnapRevision } from '../../../adapters/containerd-config/microk8s.ts'
 import { type CheckLine, mirrorBypassed } from '../../../base/core/check-line.ts'
-import type { InstallFacts, InstallFinding, NodeInspection } from './facts.ts'
+import type { InstallFacts, InstallFinding, NodeInspection, RequiredPath } from './facts.ts'
 import { retainLayersOf } from './layer-values.ts'
 import { type ChartValues, hostPortsOf, mergeValues } from './values.ts'
 
 export const excludeNodeHint = 'exclude the node with the value nodeSelector or affinity'
+
+const missingPathHints: Readonly<Record<RequiredPath['value'], string>> = {
+  'trust.kubelet':
+    'prepare the kubelet and name its files under trust.kubelet, as docs/advanced/kubelet-certificates.md describes, or pass --set trust.certificates=self-issued',
+  extraVolumes: 'create the path, or correct the value extraVolumes',
+}
 
 export const preventsSharing = ({ verdict, cost }: CheckLine) =>
   verdict === 'wrong' || cost === mirrorBypassed
@@ -29,7 +35,7 @@ export function nodeProblems(
   node: string,
   inspection: NodeInspection,
 ): InstallFinding[] {
-  const { version, paths, takenPorts, containerd } = inspection
+  const { version, paths, takenPorts, missingPaths = [], containerd } = inspection
   const problems = findingsOf(
     node,
     containerd.filter((line) => isBlocking(facts, inspection, line)),
@@ -51,6 +57,10 @@ export function nodeProblems(
         'PATHS_DIFFER',
         `containerd.${key} is ${paths[key]} here, but ${effective.containerd?.[key]} in the values; use the same path on all nodes, or ${excludeNodeHint}`,
       )
+  }
+  for (const [value, missing] of Map.groupBy(missingPaths, ({ value }) => value)) {
+    const list = missing.map(({ path }) => path).join(', ')
+    add('PATH_MISSING', `the pod needs ${list}, which this node lacks; ${missingPathHints[value]}`)
   }
   for (const { key, port, protocols } of hostPortsOf(effective)) {
     const protocol = protocols.find((name) => takenPorts.includes(`${name} ${port}`))

@@ -5,7 +5,13 @@ import { isExcludedByLabel, selectedNodes, unsupportedNodes } from './node-suppo
 import type { ChartValues } from './values.ts'
 
 /** The problems that would make a working pod fail after the upgrade. */
-const breakingCodes = ['IMAGE_UNAVAILABLE', 'IMAGE_VERSION', 'PATHS_DIFFER', 'PORT_UNAVAILABLE']
+const breakingCodes = [
+  'IMAGE_UNAVAILABLE',
+  'IMAGE_VERSION',
+  'PATHS_DIFFER',
+  'PATH_MISSING',
+  'PORT_UNAVAILABLE',
+]
 
 export interface NodeSelection
   extends Pick<InstallPlan, 'usableNodes' | 'unusableNodes' | 'excusedNodes' | 'problems' | 'warnings'> {

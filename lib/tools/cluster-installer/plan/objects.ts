@@ -58,7 +58,7 @@ export interface KubePodSpec {
   readonly initContainers?: readonly Container[]
   readonly containers: readonly [Container, ...Container[]]
   readonly volumes: readonly (Named & {
-    readonly hostPath?: { readonly path: string }
+    readonly hostPath?: { readonly path: string; readonly type?: string }
     readonly secret?: { readonly secretName: string }
   })[]
   readonly [field: string]: unknown

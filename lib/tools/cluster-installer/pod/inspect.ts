@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs'
+import { accessSync, existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { dirname, join, relative, resolve } from 'node:path'
 import { withRestart } from '../../../adapters/containerd-config/containerd-check.ts'
@@ -53,10 +53,21 @@ export async function inspectNode(root: string, request: InspectionRequest): Pro
     ...containerd,
     isSocketMountShared: isSharedMount(mounts, `/${relative(root, onHost(root, dirname(paths.socket)))}`),
     takenPorts: await takenPorts(request.ports),
+    missingPaths: (request.requiredPaths ?? []).filter(({ path }) => isMissing(onHost(root, path))),
     registries: [...registries]
       .filter(([name]) => name === '*' || (isRegistryHost(name) && isShareable(name)))
       .map(([name, hosts]) => registryFileOf(name, hosts)),
     caFiles: caFilesOf(registries, paths.certsDir),
+  }
+}
+
+/** False if that is unknown, as in a directory that the pod may not search. */
+function isMissing(path: string): boolean {
+  try {
+    accessSync(path)
+    return false
+  } catch (error) {
+    return ['ENOENT', 'ENOTDIR'].includes(systemErrorCode(error) ?? '')
   }
 }
 
