@@ -26,6 +26,8 @@ export interface ExportRequest {
   readonly references: readonly Reference[]
   /** Adds the images that a node needs to start a pod like this one. */
   readonly pod: PodName | undefined
+  /** Further images for such a node, in the form of `criName`. The export succeeds without them. */
+  readonly network?: readonly string[]
   readonly platform: Platform
   /** Omits the references that the cluster cannot serve, instead of failing. */
   readonly skipsMissing?: boolean | undefined
@@ -34,6 +36,8 @@ export interface ExportRequest {
 export interface Export extends AsyncDisposable {
   /** Readable until the export is disposed. */
   readonly images: readonly ArchiveImage[]
+  /** The images of `network` that `images` lacks. They may be private. */
+  readonly network: readonly ArchiveImage[]
   /** One message for each omitted image. */
   readonly missing: readonly string[]
 }
@@ -44,9 +48,12 @@ export interface Export extends AsyncDisposable {
  */
 export async function openExport(
   config: NodeConfig,
-  { references, pod, platform, skipsMissing }: ExportRequest,
+  { references, pod, network = [], platform, skipsMissing }: ExportRequest,
 ): Promise<Export> {
   const startup = pod === undefined ? [] : await startupNames(config.store, pod)
+  const names = [...archiveNames(startup, references)]
+  const requested = new Set(names.flat(2).map(canonicalName))
+  const networkNames = network.filter((name) => !requested.has(canonicalName(name)))
   const records = await withWriter(config.store, (writer) => writer.images())
   const spellings = Map.groupBy(records, ({ name }) => canonicalName(name))
   await using undo = new AsyncDisposableStack()
@@ -61,8 +68,8 @@ export async function openExport(
     const cluster = peerContent(mirror, reference, { nextId: () => backgroundRequestId })
     const held = spellings.get(canonicalName(name)) ?? []
     const own = (held.find((record) => record.name === name) ?? held[0])?.target
-    // This build is known to start Starling, whichever one the peers have under its tag.
-    const isProven = startup.includes(name) && isOwnPlatform
+    // This build is known to start the node, whichever one the peers have under its tag.
+    const isProven = [...startup, ...networkNames].includes(name) && isOwnPlatform
     // Containerd specifies no platform, and the mirror then also resolves a tag to a foreign image that a node has pulled.
     const resolve = async () =>
       reference.digest ??
@@ -81,7 +88,6 @@ export async function openExport(
     return planImage({ name, digest, isPulled }, platform, isHeld ? [store, cluster] : [cluster])
   }
 
-  const names = [...archiveNames(startup, references)]
   const results = new Map<string, ArchiveImage | StarlingError>()
   await forEachBounded(names, concurrentImages, async ([name, aliases]) => {
     try {
@@ -102,8 +108,17 @@ export async function openExport(
     throw new StarlingErrors([first, ...further, ...(images.length > 0 ? [advice] : [])])
   }
   const missing = errors.map(({ message }) => message)
+  const networkImages: ArchiveImage[] = []
+  for (const name of networkNames) {
+    try {
+      networkImages.push(await plan(name))
+    } catch (error) {
+      if (!(error instanceof StarlingError)) throw error
+      missing.push(error.message)
+    }
+  }
   const resources = undo.move()
-  return { images, missing, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+  return { images, network: networkImages, missing, [Symbol.asyncDispose]: () => resources.disposeAsync() }
 }
 
 async function startupNames(store: NodeConfig['store'], pod: PodName): Promise<readonly string[]> {

@@ -2,6 +2,7 @@ import type { OpsClient } from '../../adapters/ops-client/client.ts'
 import type { ArchiveImage } from '../../base/archive/write-archive.ts'
 import type { ImageView } from '../../base/core/ops-view.ts'
 import { parseReference } from '../../base/core/reference.ts'
+import type { Export } from './open-export.ts'
 
 /** With these reasons, any pod can pull the image already, and not only during an outage. */
 const openReasons: ReadonlySet<NonNullable<ImageView['withoutRegistry']>['reason']> = new Set([
@@ -31,4 +32,17 @@ export async function possiblyPrivate(
     if (!isOpen) names.push(name)
   }
   return names
+}
+
+/**
+ * Adds the network's images to the requested ones. The operator has not named them, and loading an archive opens its images to every
+ * pod, so only public ones are added.
+ * @returns the archive's images, and the names of the withheld ones
+ */
+export async function withPublicNetwork(
+  { images, network }: Pick<Export, 'images' | 'network'>,
+  node: Pick<OpsClient, 'listImages'>,
+): Promise<{ images: ArchiveImage[]; withheld: string[] }> {
+  const withheld = await possiblyPrivate(network, node)
+  return { images: [...images, ...network.filter(({ name }) => !withheld.includes(name))], withheld }
 }

@@ -1,10 +1,12 @@
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import { readNetworkImages } from '../../adapters/kubernetes/network-images.ts'
+import { createPodClient } from '../../adapters/kubernetes/node-api.ts'
 import { createOpsClient } from '../../adapters/ops-client/client.ts'
 import type { PodName } from '../../adapters/stores/containerd/pod-pins.ts'
 import { type ArchiveImage, writeArchive } from '../../base/archive/write-archive.ts'
 import { readConfig } from '../../base/config/config-files.ts'
-import { StarlingError } from '../../base/core/errors.ts'
+import { describeError, StarlingError } from '../../base/core/errors.ts'
 import { formatPlatform, type Platform } from '../../base/core/platform.ts'
 import { parseReference } from '../../base/core/reference.ts'
 import { formatSize } from '../../base/core/units.ts'
@@ -12,12 +14,12 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import { attachedInput } from '../../images/export/attached-input.ts'
 import { openExport } from '../../images/export/open-export.ts'
 import { withoutIndex } from '../../images/export/plan-image.ts'
-import { possiblyPrivate } from '../../images/export/private-images.ts'
+import { possiblyPrivate, withPublicNetwork } from '../../images/export/private-images.ts'
 import { saveArchive } from '../../images/export/save-archive.ts'
 import type { CliContext } from './context.ts'
 import { imagesInUse, listedImages } from './export-selection.ts'
 import { interruptible } from './interrupt.ts'
-import { formatTable, shortDigest, warnOnce } from './output.ts'
+import { formatTable, printable, shortDigest, warnOnce } from './output.ts'
 import { showWaiting } from './progress.ts'
 
 export interface ExportOptions {
@@ -34,6 +36,9 @@ export interface ExportOptions {
   readonly attached?: number
   readonly config: string
 }
+
+const networkHint = 'to add them, pass their names and --startup'
+const listTimeoutMs = 30_000
 
 /** Runs `starling export`. The report goes to standard error, because standard output may carry the archive. */
 export async function exportImages(
@@ -59,12 +64,16 @@ export async function exportImages(
     ...given,
     ...(inUse ? await imagesInUse(node, context, running ? 'running' : 'inUse') : []),
   ]
-  const request = { references, pod, platform, skipsMissing: options.skipMissing }
+  const network = pod === undefined ? [] : await networkImages(context)
+  const request = { references, pod, network, platform, skipsMissing: options.skipMissing }
   await using found = await showWaiting('locating', openExport(config, request))
-  const images = options.withoutIndex ? found.images.map(withoutIndex) : found.images
+  const { images: complete, withheld } = await withPublicNetwork(found, node)
+  const images = options.withoutIndex ? complete.map(withoutIndex) : complete
 
   context.note(imagesText(images, platform).trimEnd())
   warnOnce(context, 'skipped as missing', found.missing)
+  const omission = `omitted as possibly private, although a new node's network needs them; ${networkHint}`
+  warnOnce(context, omission, withheld)
   const exposure = 'possibly private, but any pod can use an image from an archive without credentials'
   warnOnce(context, exposure, await possiblyPrivate(found.images, node))
 
@@ -76,6 +85,20 @@ export async function exportImages(
   const reason = () => new StarlingError('USAGE', 'the export was interrupted')
   await interruptible(reason, (signal) => showWaiting('exporting', saveArchive(output, archive, signal)))
   context.write(`Saved ${output}\n`)
+}
+
+/** Warns and returns none if the pod cannot list its node's pods, as with `public.duringOutage: false`. */
+async function networkImages(context: Pick<CliContext, 'note'>): Promise<string[]> {
+  try {
+    const { NODE_NAME: node = '' } = process.env
+    return await readNetworkImages(createPodClient(process.env), node, AbortSignal.timeout(listTimeoutMs))
+  } catch (error) {
+    const cause = printable(describeError(error))
+    context.note(
+      `warning: cannot find the images of kube-proxy and the network plugin: ${cause}; ${networkHint}`,
+    )
+    return []
+  }
 }
 
 /** @throws StarlingError USAGE outside the chart's pod */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import type { ArchiveImage } from '../../../lib/base/archive/write-archive.ts'
-import { possiblyPrivate } from '../../../lib/images/export/private-images.ts'
+import { possiblyPrivate, withPublicNetwork } from '../../../lib/images/export/private-images.ts'
 
 const image = { name: 'r.test/app:1', root: { digest: 'sha256:a' } } as ArchiveImage
 const row = (reason?: string) => ({
@@ -36,5 +36,17 @@ it('warns of every image if the node does not respond', async () => {
   assert.deepEqual(
     await possiblyPrivate([image], { listImages: () => Promise.reject(new Error('stopped')) }),
     [image.name],
+  )
+})
+
+it('adds only the public images of the network, and keeps a private one that was requested', async () => {
+  const requested = { ...image, name: 'r.test/requested:1' }
+  const found = { images: [requested], network: [{ ...image, name: 'r.test/closed:1' }, image] }
+  assert.deepEqual(
+    await withPublicNetwork(found, { listImages: async () => ({ items: [row('public')] }) as never }),
+    {
+      images: [requested, image],
+      withheld: ['r.test/closed:1'],
+    },
   )
 })

@@ -45,7 +45,7 @@ async function exportedDigests(
   startup = { names: [name], unknown: [], ...ofPod }
   const store = { type: 'containerd', socket: join(layout.dataDir, 'unused.sock') } as NodeConfig['store']
   await using opened = await openExport({ ...layout, store }, { ...request, ...more })
-  return opened.images.map(({ root }) => root.digest)
+  return [...opened.images, ...opened.network].map(({ root }) => root.digest)
 }
 
 it("exports the build that has started the pod, although the cluster's tag has moved", async (t) => {
@@ -71,4 +71,15 @@ it('never skips an image that a new node needs', async (t) => {
   assert.deepEqual(await exportedDigests(t, {}, skipping), [own.root.digest])
   for (const ofPod of [{ names: [name, absent] }, { unknown: ['POD'] }])
     await assert.rejects(exportedDigests(t, ofPod, skipping), { code: 'NOT_FOUND' })
+})
+
+it("exports a network image once, in the node's own build", async (t) => {
+  fakeMirror(t, newer)
+  for (const names of [[], [name]])
+    assert.deepEqual(await exportedDigests(t, { names }, { network: [name] }), [own.root.digest])
+})
+
+it('succeeds without a network image that no node can serve', async (t) => {
+  fakeMirror(t, undefined)
+  assert.deepEqual(await exportedDigests(t, {}, { network: [absent] }), [own.root.digest])
 })

@@ -9,7 +9,7 @@ export function addExportCommand(program: Command, context: CliContext): void {
   program
     .command('export')
     .description(
-      "Write images from the cluster's own copies to an archive, without a registry. Loading a private image from an archive makes it public.\n\nWithout an image, kubectl starling export writes the images that a new node needs to start Starling.",
+      "Write images from the cluster's own copies to an archive, without a registry. Loading a private image from an archive makes it public.\n\nWithout an image, kubectl starling export writes the images that a new node needs to start Starling and reach its peers.",
     )
     .argument('[image...]', 'reference with a tag or digest')
     .requiredOption('-o, --output <file>', '.tar file to write, or - for standard output', parseOutput)
@@ -26,7 +26,7 @@ export function addExportCommand(program: Command, context: CliContext): void {
     .addOption(
       new Option('--running', 'like --in-use, but only the images of current containers').conflicts('inUse'),
     )
-    .option('--startup', "also export the images that Starling's pod needs")
+    .option('--startup', 'also export the images that a new node needs')
     .option('--skip-missing', 'omit the images that no node can serve, instead of failing')
     .option('--without-index', 'omit multi-platform indexes, as kind needs; this changes the digests')
     .option('--platform <os/arch>', "platform to export (default: the node's)", parseOnePlatform)
