@@ -5,11 +5,11 @@ import { createInterface } from 'node:readline'
 import { it, type TestContext } from 'node:test'
 import { promises } from '../../e2e/promises.ts'
 import { newestContainerd } from '../../support/containerd-release.ts'
-import { type KubeCluster, startKubernetes } from '../../support/kube/cluster.ts'
+import { type RunningCluster, startKubernetes } from '../../support/kube/cluster.ts'
 import { importImage, nodeImage, nodeReference } from '../../support/kube/images.ts'
 import type { Layout } from '../../support/kube/layouts.ts'
 import { findKubernetes } from '../../support/kube/programs.ts'
-import { openWorkstation } from '../../support/kube/workstation.ts'
+import { openWorkstation, type Shell } from '../../support/kube/workstation.ts'
 import { startOwned } from '../../support/processes.ts'
 import { projectDir } from '../../support/project.ts'
 
@@ -22,7 +22,10 @@ type StepListener = (name: string, interrupt: () => void) => unknown
 export type E2eLab = Awaited<ReturnType<typeof startE2eLab>>
 
 /** The objects, directories and images that the suite could leave behind. */
-async function traces({ control, machines }: KubeCluster, { configDir }: Layout): Promise<string[]> {
+async function traces(
+  { control, machines }: RunningCluster,
+  { configDir }: Pick<Layout, 'configDir'>,
+): Promise<string[]> {
   const objects = await control.kubectl('get', 'namespaces,clusterroles,clusterrolebindings', '--output=name')
   const list = `ls /var/lib; find ${configDir}; for n in $(ctr namespaces ls -q); do ctr -n $n images ls -q; done`
   const onNodes = await Promise.all(machines.map((node) => node.type('sh', '-c', list)))
@@ -44,7 +47,15 @@ export async function startE2eLab(layout: Layout, nodeCount: number) {
       'node.cloudprovider.kubernetes.io/uninitialized-',
     )
   await importImage(cluster.machines, nodeReference, await nodeImage())
-  const shell = await openWorkstation(cluster, programs)
+  return attachE2eLab(cluster, await openWorkstation(cluster, programs), layout)
+}
+
+/** Runs `npm run e2e` from a workstation, on a cluster whose context is `test`. Disposal ends the cluster. */
+export async function attachE2eLab<Cluster extends RunningCluster>(
+  cluster: Cluster,
+  shell: Shell,
+  layout: Pick<Layout, 'configDir'>,
+) {
   const [PATH, HOME] = (await shell('printenv PATH HOME')).split('\n')
   const outputDir = join(cluster.dir, 'diagnostics')
 
@@ -76,10 +87,17 @@ export async function startE2eLab(layout: Layout, nodeCount: number) {
   return { cluster, outputDir, run, [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose]() }
 }
 
+/** The result of a run in which every step passes. */
+export const completeRun = {
+  code: 0,
+  ok: ['prepare', 'install', ...Object.keys(promises), 'uninstall', 'clean-up'],
+  FAIL: [],
+  skip: [],
+}
+
 export function acceptanceTest(title: string, layout: Layout, nodeCount: number): void {
   it(`the acceptance suite passes on ${title}`, { skip }, async (test) => {
     await using lab = await startE2eLab(layout, nodeCount)
-    const ok = ['prepare', 'install', ...Object.keys(promises), 'uninstall', 'clean-up']
-    assert.deepEqual(await lab.run(test, []), { code: 0, ok, FAIL: [], skip: [] })
+    assert.deepEqual(await lab.run(test, []), completeRun)
   })
 }

@@ -7,7 +7,7 @@ import { elapse } from '../elapse.ts'
 import { eventually } from '../eventually.ts'
 import { writeOciArchive } from '../oci-files.ts'
 import { projectDir, readPackageFile } from '../project.ts'
-import { type KubeCluster, registryName } from './cluster.ts'
+import { type RunningCluster, registryName } from './cluster.ts'
 import type { ControlPlane, Pod } from './control-plane.ts'
 import { starlingImage } from './images.ts'
 import type { KubeMachine } from './machine.ts'
@@ -20,7 +20,7 @@ const repository = `${registryName}/starling`
 export const starlingReference = `${repository}:${readPackageFile().version}`
 
 /** Imports Starling's image on every machine. The image is built once per cluster. */
-export async function provideStarling({ dir, machines }: KubeCluster): Promise<void> {
+export async function provideStarling({ dir, machines }: RunningCluster): Promise<void> {
   const archive = join(dir, 'starling.tar')
   if (!existsSync(archive))
     await writeOciArchive(archive, [{ name: starlingReference, image: await starlingImage() }])
@@ -28,12 +28,12 @@ export async function provideStarling({ dir, machines }: KubeCluster): Promise<v
 }
 
 /** The values that every release in this cluster needs. */
-export function clusterValues(cluster: KubeCluster): string[] {
+export function clusterValues(cluster: RunningCluster): string[] {
   return ['--set', `image.repository=${repository}`, ...apiServerValues(cluster)]
 }
 
 /** This cluster has no kube-proxy to route the API server's service address. */
-export function apiServerValues({ registry }: KubeCluster): string[] {
+export function apiServerValues({ registry }: RunningCluster): string[] {
   const env = [
     { name: 'KUBERNETES_SERVICE_HOST', value: registry.host.split(':')[0] },
     { name: 'KUBERNETES_SERVICE_PORT', value: '6443' },
@@ -42,7 +42,7 @@ export function apiServerValues({ registry }: KubeCluster): string[] {
 }
 
 /** Installs the chart or upgrades it, with more arguments for Helm; returns its notes. */
-export function installChart(cluster: KubeCluster, ...args: readonly string[]): Promise<string> {
+export function installChart(cluster: RunningCluster, ...args: readonly string[]): Promise<string> {
   const words = ['--install', 'starling', chart, ...inStarling, '--create-namespace']
   return cluster.control.helm('upgrade', ...words, ...clusterValues(cluster), ...args)
 }
@@ -54,13 +54,13 @@ async function nodePods({ get }: ControlPlane, fieldSelector = ''): Promise<read
 }
 
 /** Returns the Starling pod of a machine as `pod/NAME`. */
-export async function starlingPodOn({ control }: KubeCluster, { name }: KubeMachine): Promise<string> {
+export async function starlingPodOn({ control }: RunningCluster, { name }: KubeMachine): Promise<string> {
   const pods = await nodePods(control, `spec.nodeName=${name}`)
   return pods.map(({ metadata }) => `pod/${metadata.name}`).join('\n')
 }
 
 /** Waits until the pods of all machines are ready and see one another. */
-export async function allShare({ control, machines }: KubeCluster): Promise<void> {
+export async function allShare({ control, machines }: RunningCluster): Promise<void> {
   const alive = `starling_members{state="alive"} ${machines.length}\n`
   const seesAll = async ({ status }: Pod) => {
     if (status.containerStatuses?.[0]?.ready !== true) return false
@@ -75,7 +75,7 @@ export async function allShare({ control, machines }: KubeCluster): Promise<void
 
 /** Runs `starling` in the pod of a machine and parses its JSON output, whatever the exit code. */
 export async function starlingOn<T>(
-  cluster: KubeCluster,
+  cluster: RunningCluster,
   node: KubeMachine,
   ...command: readonly string[]
 ): Promise<T> {
@@ -119,7 +119,7 @@ export async function whilePulling(
 
 /** Waits until the node is ready and knows a holder of the image, and pulls it. The first pull must succeed. */
 export async function pullOnceAnnounced(
-  cluster: KubeCluster,
+  cluster: RunningCluster,
   node: KubeMachine,
   image: string,
 ): Promise<void> {

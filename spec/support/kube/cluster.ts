@@ -38,6 +38,9 @@ export interface KubeCluster extends AsyncDisposable {
   ): Promise<NonNullable<UpstreamOptions['tls']>>
 }
 
+/** A cluster of any distribution, each of which adds machines in its own way. */
+export type RunningCluster = Omit<KubeCluster, 'addMachine' | 'removeMachine'>
+
 export const sandboxImage = 'images.test/sandbox:1'
 export const pulledSandboxImage = `${registryName}/sandbox:1`
 
@@ -46,6 +49,39 @@ export interface ClusterOptions {
   readonly spareMachines?: number
   /** The machines pull the sandbox image from the registry, instead of having it from the start. */
   readonly pullsSandbox?: boolean
+}
+
+/** Creates a cluster's directory, network and registry. The directory has the registries' `ca.crt`, and a `hosts` file with their name. */
+export async function startSite(undo: AsyncDisposableStack, machineCount: number) {
+  const { path: dir } = undo.use(await tempFolder('kube'))
+  const network = undo.use(await namespaceNetwork(machineCount))
+  const address = network.hostAddress
+  const file = (name: string) => join(dir, name)
+  const authority = await makeTestAuthority()
+  const issueCertificate: KubeCluster['issueCertificate'] = async (name, validity) => {
+    const nodes = [{ name: registryName, addresses: [address] }]
+    const { serving } = (await makeTestCluster({ nodes, authority, ...validity })).get(registryName) ?? {}
+    await writeFile(file(`${name}.crt`), serving?.certPem ?? '')
+    await writeFile(file(`${name}.key`), serving?.keyPem ?? '', { mode: 0o600 })
+    return { certFile: file(`${name}.crt`), keyFile: file(`${name}.key`) }
+  }
+  await writeFile(file('ca.crt'), authority.serverCa.certPem)
+  await writeFile(file('hosts'), `${address} ${registryName}\n`)
+  const tls = await issueCertificate('registry')
+  const startRegistry: KubeCluster['startRegistry'] = async (options) =>
+    undo.use(await startUpstreamRegistry({ dir: file(`registry-${options.port}`), address, tls, ...options }))
+
+  const registry = await startRegistry({ port: 443 })
+  return { dir, network, registry, startRegistry, issueCertificate }
+}
+
+/** Waits until this many Nodes are ready. */
+export async function waitForNodes(control: ControlPlane, count: number): Promise<void> {
+  const areReady = async () => {
+    const nodes = await control.kubectl('get', 'nodes', '--no-headers')
+    return nodes.match(/ Ready /g)?.length === count
+  }
+  await eventually(areReady, { timeoutMs: 60_000, intervalMs: 200, what: 'all machines are ready' })
 }
 
 /** Starts the cluster and waits until all machines are ready, which takes 10 s on an idle host. */
@@ -57,28 +93,12 @@ export async function startKubernetes(
 ): Promise<KubeCluster> {
   const undo = new AsyncDisposableStack()
   try {
-    const { path: dir } = undo.use(await tempFolder('kube'))
-    const network = undo.use(await namespaceNetwork(count + spareMachines))
-    const address = network.hostAddress
+    const site = await startSite(undo, count + spareMachines)
+    const { dir, network, registry } = site
     const file = (name: string) => join(dir, name)
-    const authority = await makeTestAuthority()
-    const issueCertificate: KubeCluster['issueCertificate'] = async (name, validity) => {
-      const nodes = [{ name: registryName, addresses: [address] }]
-      const { serving } = (await makeTestCluster({ nodes, authority, ...validity })).get(registryName) ?? {}
-      await writeFile(file(`${name}.crt`), serving?.certPem ?? '')
-      await writeFile(file(`${name}.key`), serving?.keyPem ?? '', { mode: 0o600 })
-      return { certFile: file(`${name}.crt`), keyFile: file(`${name}.key`) }
-    }
-    await writeFile(file('ca.crt'), authority.serverCa.certPem)
-    await writeFile(file('hosts'), `${address} ${registryName}\n`)
-    const tls = await issueCertificate('registry')
-    const startRegistry: KubeCluster['startRegistry'] = async (options) =>
-      undo.use(
-        await startUpstreamRegistry({ dir: file(`registry-${options.port}`), address, tls, ...options }),
-      )
-
-    const registry = await startRegistry({ port: 443 })
-    const control = undo.use(await startControlPlane(programs, file('control'), address, file('hosts')))
+    const control = undo.use(
+      await startControlPlane(programs, file('control'), network.hostAddress, file('hosts')),
+    )
     const sandbox = await sleepingImage('sandbox')
     if (pullsSandbox) await registry.store('sandbox', '1', sandbox)
     const settings = { sandboxImage: pullsSandbox ? pulledSandboxImage : sandboxImage, layout }
@@ -96,20 +116,12 @@ export async function startKubernetes(
       Array.from({ length: count }, (_, index) => startMachine(index, { zone: 'a' })),
     )
     for (const machine of machines) await machine.enableKubelet()
-    const areReady = async () => {
-      const nodes = await control.kubectl('get', 'nodes', '--no-headers')
-      return nodes.match(/ Ready /g)?.length === count
-    }
-    await eventually(areReady, { timeoutMs: 60_000, intervalMs: 200, what: 'all machines are ready' })
+    await waitForNodes(control, count)
     let nextIndex = count
     return {
-      dir,
-      network,
+      ...site,
       control,
       machines,
-      registry,
-      startRegistry,
-      issueCertificate,
       async addMachine(registration) {
         const machine = await startMachine(nextIndex++, registration)
         machines.push(machine)
@@ -135,7 +147,7 @@ export interface PodOptions {
   readonly spec?: Readonly<Record<string, unknown>>
 }
 
-async function createPod({ control }: KubeCluster, name: string, options: PodOptions): Promise<void> {
+async function createPod({ control }: RunningCluster, name: string, options: PodOptions): Promise<void> {
   const spec = {
     nodeName: options.on.name,
     hostNetwork: true,
@@ -147,7 +159,7 @@ async function createPod({ control }: KubeCluster, name: string, options: PodOpt
 }
 
 /** Creates a pod whose image pull must be denied, waits for the pull error, and deletes the pod. */
-export async function refusePod(cluster: KubeCluster, name: string, options: PodOptions): Promise<void> {
+export async function refusePod(cluster: RunningCluster, name: string, options: PodOptions): Promise<void> {
   await createPod(cluster, name, options)
   const { kubectl, get } = cluster.control
   const isRefused = async () => {
@@ -165,7 +177,7 @@ export async function refusePod(cluster: KubeCluster, name: string, options: Pod
 }
 
 /** Creates a pod in the host network and waits until it runs. @throws Error with the pod's events */
-export async function runPod(cluster: KubeCluster, name: string, options: PodOptions): Promise<void> {
+export async function runPod(cluster: RunningCluster, name: string, options: PodOptions): Promise<void> {
   await createPod(cluster, name, options)
   const { control } = cluster
   const phase = async () => (await control.get<Pod>(`namespaces/default/pods/${name}`)).status.phase

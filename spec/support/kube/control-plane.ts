@@ -1,15 +1,12 @@
-import type { ChildProcess } from 'node:child_process'
 import { generateKeyPairSync, randomBytes } from 'node:crypto'
-import { closeSync, openSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { KeyPair } from '../../../lib/base/core/credentials.ts'
 import { makeForeignCertificate } from '../../cluster/trust/foreign-pki.ts'
 import { fetchRegistry } from '../cluster/registry-client.ts'
 import { eventually } from '../eventually.ts'
-import { endBy, type Outcome, runToEnd, startOwned } from '../processes.ts'
-import { projectDir } from '../project.ts'
 import { reportVersion } from '../tested-versions.ts'
+import { type ControlClients, controlHost } from './control-host.ts'
 import type { KubePrograms } from './programs.ts'
 
 /** The fields of a Pod that tests read. */
@@ -26,23 +23,11 @@ export interface Pod {
 }
 
 /** The API server, controllers, scheduler and DNS. */
-export interface ControlPlane extends AsyncDisposable {
-  /** A kubeconfig with all rights. */
-  readonly kubeconfig: string
+export interface ControlPlane extends ControlClients {
   /** The CA that signs approved certificate requests. */
   readonly ca: KeyPair
   /** Reads a path below `/api/v1`. Use it for polling, because each kubectl costs a tenth of a CPU second. */
   get<T>(path: string): Promise<T>
-  /** Never throws for the exit code. */
-  run(program: 'kubectl' | 'helm' | 'helm3', args: readonly string[], input?: string): Promise<Outcome>
-  /** Returns the output. @throws Error if the command fails */
-  kubectl(...args: readonly string[]): Promise<string>
-  /** Starts a long-running kubectl command with its standard output piped. It ends with the cluster at the latest. */
-  startKubectl(...args: readonly string[]): ChildProcess
-  /** Runs `kubectl apply` on a text and returns its output. @throws Error if the command fails */
-  apply(manifests: string, ...args: readonly string[]): Promise<string>
-  /** Returns the output. @throws Error if the command fails */
-  helm(...args: readonly string[]): Promise<string>
 }
 
 function apiServerFlags(dir: string, address: string): string[] {
@@ -105,19 +90,6 @@ function kubeconfig(address: string, token: string): string {
   })
 }
 
-/** Services under `cluster.local`, and the names of `hosts`. */
-const corefile = (address: string, config: string, hosts: string) => `.:53 {
-  bind ${address}
-  kubernetes cluster.local {
-    kubeconfig ${config}
-  }
-  hosts ${hosts} {
-    ttl 1
-    fallthrough
-  }
-}
-`
-
 /**
  * Starts the control plane and waits until the API server is ready.
  * @param address the address on which all components listen, on their default ports
@@ -132,7 +104,9 @@ export async function startControlPlane(
   await mkdir(dir, { recursive: true })
   const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 })
   const token = randomBytes(16).toString('hex')
-  const config = join(dir, 'kubeconfig')
+  const host = controlHost(programs, dir, address)
+  const { start } = host
+  const config = host.clients.kubeconfig
   const accounts = join(dir, 'accounts.key')
   const secret = { mode: 0o600 }
   await writeFile(accounts, privateKey.export({ type: 'pkcs1', format: 'pem' }).toString(), secret)
@@ -148,29 +122,6 @@ export async function startControlPlane(
   await writeFile(config, kubeconfig(address, token), secret)
   await writeFile(join(dir, 'admission.json'), JSON.stringify(admission))
 
-  // Do not pass the host's proxy variables to the cluster.
-  const env = {
-    PATH: `${join(projectDir, 'bin')}:${process.env.PATH}`,
-    HOME: dir,
-    KUBECONFIG: config,
-    GOGC: process.env.GOGC,
-  }
-  const undo = new AsyncDisposableStack()
-  const start = (name: keyof KubePrograms, ...args: readonly string[]) => {
-    const log = openSync(join(dir, `${name}.log`), 'w')
-    const child = startOwned(programs[name], args, { stdio: ['ignore', log, log], env })
-    closeSync(log)
-    undo.defer(() => endBy(child, 'SIGKILL'))
-  }
-  const run: ControlPlane['run'] = (program, args, input) =>
-    runToEnd(programs[program], args, { env, ...(input === undefined ? {} : { input }) })
-  const orFail =
-    (program: 'kubectl' | 'helm') =>
-    async (...args: readonly string[]) => {
-      const { code, stdout, stderr } = await run(program, args)
-      if (code !== 0) throw new Error(`${program} ${args.join(' ')} ended with ${code}\n${stderr}${stdout}`)
-      return stdout
-    }
   async function read(path: string): Promise<string> {
     const tls = { ca: await readFile(join(dir, 'certs', 'apiserver.crt'), 'utf8') }
     const { status, body } = await fetchRegistry(new URL(`https://${address}:6443/${path}`), tls, {
@@ -184,33 +135,17 @@ export async function startControlPlane(
     try {
       await eventually(() => read(path), { timeoutMs: 120_000, intervalMs: 200, what: path })
     } catch (cause) {
-      await undo.disposeAsync()
+      await host.clients[Symbol.asyncDispose]()
       const log = await readFile(join(dir, `${name}.log`), 'utf8')
       throw new Error(`${name} has not started:\n${log.slice(-2000)}`, { cause })
     }
   }
   const controlPlane: ControlPlane = {
-    kubeconfig: config,
+    ...host.clients,
     ca,
     get: async (path) => JSON.parse(await read(`api/v1/${path}`)),
-    run,
-    kubectl: orFail('kubectl'),
-    startKubectl(...args) {
-      const child = startOwned(programs.kubectl, args, { env, stdio: ['ignore', 'pipe', 'ignore'] })
-      undo.defer(() => endBy(child, 'SIGKILL'))
-      return child
-    },
-    async apply(manifests, ...args) {
-      const { code, stdout, stderr } = await run('kubectl', ['apply', '-f', '-', ...args], manifests)
-      if (code !== 0) throw new Error(`kubectl apply ended with ${code}\n${stderr}`)
-      return stdout
-    },
-    helm: orFail('helm'),
-    [Symbol.asyncDispose]: () => undo.disposeAsync(),
   }
-  const clients = `http://${address}:2379`
-  const etcd = ['--listen-client-urls', clients, '--advertise-client-urls', clients, '--unsafe-no-fsync']
-  start('etcd', '--data-dir', join(dir, 'etcd'), ...etcd, '--listen-peer-urls', `http://${address}:2380`)
+  host.startEtcd()
   // This etcd does not support the first feature, and the API server would log that several times per second.
   const gates =
     hosts === undefined ? [] : ['--feature-gates=SizeBasedListCostEstimate=false,ImageVolume=true']
@@ -221,7 +156,6 @@ export async function startControlPlane(
   if (hosts === undefined) return controlPlane
   // The controller manager exits if this takes more than 10 s.
   await waitFor('kube-apiserver', 'healthz')
-  await writeFile(join(dir, 'Corefile'), corefile(address, config, hosts))
   const common = [`--kubeconfig=${config}`, '--leader-elect=false', `--bind-address=${address}`]
   const keys = [
     `--service-account-private-key-file=${accounts}`,
@@ -231,7 +165,7 @@ export async function startControlPlane(
   ]
   start('kube-controller-manager', ...common, ...keys)
   start('kube-scheduler', ...common)
-  start('coredns', '-conf', join(dir, 'Corefile'))
+  await host.startDns(hosts)
   await waitFor('kube-controller-manager', 'api/v1/namespaces/default/serviceaccounts/default')
   return controlPlane
 }

@@ -11,7 +11,10 @@ import type { KubeMachine } from './machine.ts'
 export const dnsServiceAddress = '10.250.0.10'
 
 /** Puts the cluster's name server behind a Service, so that it too depends on kube-proxy. */
-export async function addDnsService({ control, network }: KubeCluster): Promise<void> {
+export async function addDnsService({
+  control,
+  network,
+}: Pick<KubeCluster, 'control' | 'network'>): Promise<void> {
   const metadata = { name: 'dns', namespace: 'kube-system', labels: { 'kubernetes.io/service-name': 'dns' } }
   const ports = [{ name: 'dns', port: 53, protocol: 'UDP' }]
   const items = [

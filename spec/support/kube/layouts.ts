@@ -17,6 +17,8 @@ export interface Layout {
     readonly configPath: string | undefined
     readonly usesLocalPull?: boolean
   }
+  /** The distribution configures and starts containerd and the kubelet itself. The machine gets these files below /etc instead. */
+  readonly ownFiles?: Readonly<Record<string, string>>
   /** The directory of containerd's programs. Default: those on `PATH`. */
   readonly binDir?: string | undefined
 }

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { stringify } from 'yaml'
 import type { CuttableNetwork } from '../cluster/network.ts'
 import { releasePath } from '../containerd-release.ts'
@@ -26,7 +26,7 @@ export interface KubeMachine extends AsyncDisposable {
   /** Imports the images of an archive into its containerd. */
   importImages(archive: string): Promise<void>
   /** Stops a service, which restarts automatically, and waits until containerd responds. */
-  restart(service: 'containerd' | 'kubelet'): Promise<void>
+  restart(service: 'containerd' | 'kubelet' | 'k0s'): Promise<void>
   /** Simulates a power loss: all processes are killed and the link goes down. */
   halt(): Promise<void>
   /** Powers the machine on and waits for its containerd. */
@@ -121,22 +121,27 @@ const podNetwork = {
   plugins: [{ type: 'ptp', ipam: { type: 'host-local', subnet: '10.251.0.0/24' } }],
 }
 
-const kubeletConfig = (dnsServer: string, socket: string) => ({
-  apiVersion: 'kubelet.config.k8s.io/v1beta1',
-  kind: 'KubeletConfiguration',
-  authentication: { anonymous: { enabled: true }, webhook: { enabled: false } },
-  authorization: { mode: 'AlwaysAllow' },
+/** The kubelet's settings for a host with cgroup v1, whose disk and memory the machines share. */
+export const sharedHostSettings = {
   cgroupDriver: 'cgroupfs',
-  clusterDNS: [dnsServer],
-  clusterDomain: 'cluster.local',
-  containerRuntimeEndpoint: `unix://${socket}`,
-  volumePluginDir: '/var/lib/kubelet/volume-plugins',
   failSwapOn: false,
   failCgroupV1: false,
   makeIPTablesUtilChains: false,
   evictionHard: { 'memory.available': '100Mi', 'nodefs.available': '1%', 'imagefs.available': '1%' },
   imageGCHighThresholdPercent: 100,
   imageGCLowThresholdPercent: 99,
+}
+
+const kubeletConfig = (dnsServer: string, socket: string) => ({
+  apiVersion: 'kubelet.config.k8s.io/v1beta1',
+  kind: 'KubeletConfiguration',
+  authentication: { anonymous: { enabled: true }, webhook: { enabled: false } },
+  authorization: { mode: 'AlwaysAllow' },
+  ...sharedHostSettings,
+  clusterDNS: [dnsServer],
+  clusterDomain: 'cluster.local',
+  containerRuntimeEndpoint: `unix://${socket}`,
+  volumePluginDir: '/var/lib/kubelet/volume-plugins',
   // The default from 1.35: a pod without the secret cannot use an image that another pod pulled.
   featureGates: { KubeletEnsureSecretPulledImages: true },
   // How soon pods see a changed Secret: a minute by default.
@@ -147,27 +152,31 @@ const kubeletConfig = (dnsServer: string, socket: string) => ({
 export const storedPath = (path: string): string => path.replace(/^\/(var\/)?/, '')
 
 async function writeFiles(place: MachinePlace): Promise<void> {
-  const { dir, network, kubeconfig, layout } = place
-  const configDir = storedPath(layout.configDir)
-  for (const name of ['work', 'lib', 'log', `${configDir}/certs.d`, 'etc/kubernetes', 'etc/cni/net.d'])
-    await mkdir(join(dir, name), { recursive: true })
-  await writeFile(
-    join(dir, configDir, layout.configName ?? 'config.toml'),
-    containerdConfig(layout, place.sandboxImage),
-    { mode: 0o600 },
-  )
-  const files = {
-    'cni/net.d/00-pods.conflist': JSON.stringify(podNetwork),
-    'kubernetes/kubelet.yaml': stringify({
-      ...kubeletConfig(network.hostAddress, layout.socket),
-      registerWithTaints: place.taints,
-      ...place.kubeletSettings,
-    }),
-    'kubernetes/kubelet.conf': await readFile(kubeconfig, 'utf8'),
-    'resolv.conf': `nameserver ${network.hostAddress}\n`,
+  const { dir, network, layout } = place
+  for (const name of ['work', 'lib', 'log']) await mkdir(join(dir, name), { recursive: true })
+  const write = async (path: string, text: string) => {
+    await mkdir(dirname(join(dir, path)), { recursive: true })
+    await writeFile(join(dir, path), text, { mode: 0o600 })
   }
-  for (const [name, text] of Object.entries(files))
-    await writeFile(join(dir, 'etc', name), text, { mode: 0o600 })
+  await write('etc/cni/net.d/00-pods.conflist', JSON.stringify(podNetwork))
+  await write('etc/resolv.conf', `nameserver ${network.hostAddress}\n`)
+  if (layout.ownFiles !== undefined) {
+    for (const [name, text] of Object.entries(layout.ownFiles)) await write(`etc/${name}`, text)
+    return
+  }
+  const configDir = storedPath(layout.configDir)
+  await mkdir(join(dir, configDir, 'certs.d'), { recursive: true })
+  await write(
+    `${configDir}/${layout.configName ?? 'config.toml'}`,
+    containerdConfig(layout, place.sandboxImage),
+  )
+  const settings = {
+    ...kubeletConfig(network.hostAddress, layout.socket),
+    registerWithTaints: place.taints,
+    ...place.kubeletSettings,
+  }
+  await write('etc/kubernetes/kubelet.yaml', stringify(settings))
+  await write('etc/kubernetes/kubelet.conf', await readFile(place.kubeconfig, 'utf8'))
 }
 
 /** Creates a machine that is powered off. Needs cgroup v1. */

@@ -4,7 +4,7 @@ import { builtBin } from '../built.ts'
 import { runOrFail } from '../processes.ts'
 import { projectDir } from '../project.ts'
 import { apiServerValues } from './chart.ts'
-import type { KubeCluster } from './cluster.ts'
+import type { RunningCluster } from './cluster.ts'
 import type { KubePrograms } from './programs.ts'
 
 /** Runs commands, keeps their variables for the next call, and returns their output. */
@@ -20,7 +20,7 @@ const quote = (words: readonly string[]) =>
  * @param helmValues arguments that each installation gets
  */
 export async function openWorkstation(
-  cluster: KubeCluster,
+  cluster: RunningCluster,
   programs: KubePrograms,
   helmValues = apiServerValues(cluster),
 ): Promise<Shell> {
