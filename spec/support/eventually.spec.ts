@@ -17,6 +17,16 @@ test('repeatUntil fails on a bad round, even if the next one would pass', async 
   await assert.rejects(repeatUntil(round), { code: 'ERR_ASSERTION' })
 })
 
+test('eventually does not count the excluded time, but ends after the overrun', async () => {
+  let rounds = 0
+  const excludedMs = () => 2 * performance.now()
+  assert.ok(await eventually(() => ++rounds >= 3, { timeoutMs: 0, excludedMs }))
+  await assert.rejects(
+    eventually(() => false, { timeoutMs: 0, overrunMs: 0, excludedMs }),
+    WaitTimeoutError,
+  )
+})
+
 for (const wait of [eventually, repeatUntil]) {
   test(`${wait.name} names its condition and its caller at the timeout`, async () => {
     const node = { isReady: false }

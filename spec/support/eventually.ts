@@ -20,6 +20,8 @@ interface WaitOptions {
   readonly what?: string
   /** How long after the timeout a running check counts as hung. */
   readonly overrunMs?: number
+  /** A growing time that does not count toward the timeout, such as a process's `starvedMs`. The wait still ends after the overrun. */
+  readonly excludedMs?: () => number
 }
 
 function describeCheck(check: () => unknown): string {
@@ -39,14 +41,16 @@ export async function eventually<T>(
   options: WaitOptions = {},
 ): Promise<NonNullable<T>> {
   const { timeoutMs = 10_000, intervalMs = 20, what = describeCheck(check) } = options
-  const { overrunMs = Math.max(timeoutMs, minOverrunMs) } = options
+  const { overrunMs = Math.max(timeoutMs, minOverrunMs), excludedMs = () => 0 } = options
   const hung = Promise.withResolvers<never>()
   using _timer = setTimeout(
     () => hung.reject(new Error('the check did not return')),
     timeoutMs + overrunMs,
   ).unref()
   const startedMs = performance.now()
-  const deadline = startedMs + timeoutMs
+  const deadline = startedMs + timeoutMs - excludedMs()
+  const isOver = () =>
+    performance.now() - excludedMs() >= deadline || performance.now() >= startedMs + timeoutMs + overrunMs
   let reason: unknown
   for (;;) {
     try {
@@ -56,7 +60,7 @@ export async function eventually<T>(
     } catch (error) {
       reason = error
     }
-    if (performance.now() >= deadline) throw new WaitTimeoutError(timeoutMs, what, reason)
+    if (isOver()) throw new WaitTimeoutError(timeoutMs, what, reason)
     const pauseMs = Math.min((performance.now() - startedMs) / 20, 5 * intervalMs, 100)
     await delay(Math.max(intervalMs, pauseMs))
   }

@@ -4,6 +4,7 @@ import { closeSync, openSync, readFileSync } from 'node:fs'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
+import { starvedMs } from '../cpu-time.ts'
 import { eventually } from '../eventually.ts'
 import { endBy, endOwned, isRunning, type Outcome, runToEnd, startOwned } from '../processes.ts'
 import { nodeVariables } from '../starling-program.ts'
@@ -135,7 +136,8 @@ export class ClusterNode {
           ended = !this.running
           return ended || (await check())
         },
-        { ...times, what: `${what} of ${this.name}` },
+        // A start needs two CPU seconds, and a busy machine may give a node only a twentieth of a core.
+        { ...times, excludedMs: () => starvedMs(this.pid), what: `${what} of ${this.name}` },
       )
     } catch (error) {
       throw new Error(`${String(error)}\n${this.logTail()}`, { cause: error })

@@ -240,7 +240,10 @@ export class FakeNetwork {
     const name = options.name ?? `node-${host.endpoint.host}`
     const service = await createMembershipService({
       isSelfRevoked: () => false,
-      clock: { monotonicMs: () => performance.now(), wallMs: () => Date.now() + host.clockAheadMs },
+      clock: {
+        monotonicMs: () => performance.now(),
+        wallMs: () => Math.round(performance.timeOrigin + performance.now()) + host.clockAheadMs,
+      },
       rng: seededRng(nextSeed++),
       logger: host.logger(),
       metrics: host.metrics(),

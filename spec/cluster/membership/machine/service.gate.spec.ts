@@ -5,7 +5,11 @@ import { describe, test } from 'node:test'
 import type { MemberState } from '../../../../lib/base/core/peer.ts'
 import type { RunningMembership } from '../../../../lib/cluster/membership/options.ts'
 import { eventually } from '../../../support/eventually.ts'
+import { useLoopTime } from '../../../support/loop-time.ts'
 import { type FakeHost, FakeNetwork } from './fake-network.ts'
+
+// All nodes share this thread, so on a busy machine their probes would time out and declare healthy nodes dead.
+useLoopTime()
 
 const others = (service: RunningMembership, state: MemberState) =>
   service.members().filter((member) => !member.self && member.state === state).length
