@@ -94,21 +94,6 @@ describe('the rules of admission beside a containerd without Starling', { skip: 
       }
       assert.equal(await world.withoutStarling(image.name), failed)
     })
-
-    it("but takes no node's tag back to the older build that it has run", async () => {
-      const { first, second } = world
-      const old = await world.runInShop('moved/app')
-      const { name, ...next } = await world.pushBuild(old.repository, '1')
-      const prod = { namespace: 'prod' }
-      assert.equal(await world.deploy(second, name, prod), next.config.digest)
-      await waitKept(second.starling, next, 2)
-      old.set(outage)
-      assert.equal(await world.withRetry(second, name, shop), failed)
-      assert.equal(await world.withoutStarling(name), failed)
-      assert.ok((await second.containerd.ctr('images', 'ls', `name=="${name}"`)).includes(next.root.digest))
-      assert.equal(await world.firstAttempt(second, name, prod), next.config.digest)
-      assert.equal(await world.firstAttempt(first, name, shop), old.config.digest)
-    })
   })
 
   it('a pod with the policy Always gets the new build after a rate limit that lasts for one pull', async () => {

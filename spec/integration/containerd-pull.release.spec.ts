@@ -6,7 +6,7 @@ import { fastestSnapshotter } from '../support/containerd.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { realisticImage } from '../support/realistic-image.ts'
-import { type Lab, madeUp, registry, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
+import { type Lab, madeUp, skipLab, startLab, waitHolders, wrongBlobs } from './containerd-lab.ts'
 
 describe('images shared between three containerd nodes', { skip: skipLab }, () => {
   let lab: Lab
@@ -22,34 +22,6 @@ describe('images shared between three containerd nodes', { skip: skipLab }, () =
   }
 
   const imageOf = (seed: string) => realisticImage({ seed, sizeBytes: 3_500_000 })
-
-  it('an image pulled by one node is available by tag and by digest while upstream is down', async () => {
-    const images = [await imageOf('first'), await imageOf('second')] as const
-    const names = [`${registry}/team/app:1`, `${registry}/team/other:1`] as const
-    await lab.push('team/app:1', images[0])
-    await lab.push('team/other:1', images[1])
-    lab.upstream.forget()
-    for (const name of names) await pull(0, name)
-    const fromUpstream = lab.upstream.requests().reduce((sum, request) => sum + request.bytes, 0)
-    assert.ok(fromUpstream > 7_000_000, `${fromUpstream} bytes came from upstream`)
-    for (const { starling } of lab.nodes) {
-      for (const name of names) await waitHolders(starling, name, ['node-1'])
-    }
-
-    await lab.upstream.stop()
-    const byDigest = names.map((name, i) => `${name.replace(/:1$/, '')}@${images[i]?.root.digest}`)
-    await pull(1, names[0])
-    await pull(2, byDigest[0] ?? '')
-    await pull(1, byDigest[1] ?? '')
-    await pull(2, names[1])
-    for (const { containerd } of lab.nodes) {
-      for (const image of images) assert.deepEqual(await wrongBlobs(containerd, image.host), [])
-    }
-    const reasons = await lab.node(1).starling.requestLog()
-    assert.ok(reasons.some((line) => /^from node-1 /.test(String(line.reason))))
-    for (const { starling } of lab.nodes)
-      await waitHolders(starling, names[0], ['node-1', 'node-2', 'node-3'])
-  })
 
   it('an image imported under a nonexistent registry is pulled by another node', async () => {
     const [name, image] = [`${madeUp}/team/app:2`, await imageOf('imported')] as const

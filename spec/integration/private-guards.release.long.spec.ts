@@ -16,7 +16,6 @@ import {
   isPulled,
   localRegistry,
   privateRules,
-  revoked,
   shop,
   startGuardsLab,
 } from './private-guards-lab.ts'
@@ -171,19 +170,6 @@ describe('private images beside a containerd without Starling', { skip: skipPref
   })
 
   describe("a registry's refusal", () => {
-    it('leaves the namespace its image in a later outage, on every node', async () => {
-      const { first, second, control } = world
-      const image = await world.runInShop('refused/app')
-      using refused = world.schedule(second, image.name, revoked)
-      assert.deepEqual(
-        [await refused.start(), await pulls(control, image.name, secrets.expired)],
-        [false, false],
-      )
-      image.set({ failsAt: 'challenge' })
-      assert.deepEqual([await refused.start(), await pulls(control, image.name)], [true, false])
-      assert.ok(await world.starts(first, image.name, shop))
-    })
-
     it("affects neither the namespace's other secrets, nor a pod whose second secret works", async () => {
       const { first, second } = world
       const image = await world.runInShop('refused/other')

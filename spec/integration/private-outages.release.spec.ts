@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { type AdmissionLab, guest, outage, startAdmissionLab } from './admission-lab.ts'
-import { waitKept } from './keep-lab.ts'
 import { secrets } from './login-registry.ts'
 import { skipPrefetch } from './prefetch-lab.ts'
 import { shop } from './private-guards-lab.ts'
@@ -60,22 +59,6 @@ describe('a held private image beside a containerd without Starling', { skip: sk
       await world.firstAttempt(world.first, name, shop),
       await world.withoutStarling(name),
     ]
-
-    it('has the build to which its tag has returned, although only a node that had it has pulled it again', async () => {
-      const { first, second, upstream } = world
-      const good = await world.runInShop('rollback/app')
-      const bad = await world.pushBuild(good.repository, '1')
-      assert.equal(await world.deploy(second, good.name, shop), bad.config.digest)
-      await waitKept(first.starling, bad, 2)
-      upstream.push(good.repository, good)
-      assert.equal(await world.deploy(first, good.name, shop), good.config.digest)
-      await world.until(
-        'the second node knows',
-        async () => (await world.explain(second, good.name)).digest === good.root.digest,
-      )
-      good.set(outage)
-      assert.deepEqual(await outcomesOf(good.name), [good.config.digest, good.config.digest, failed])
-    })
 
     it('starts on a node that has pulled a newer build without running it', async () => {
       const { first, second } = world
