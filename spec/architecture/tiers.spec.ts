@@ -66,6 +66,13 @@ it('a spec that runs alone begins with the reason', () => {
   )
 })
 
+it('a spec of the release tier marks no test as a repetition, because the gate never runs it', () => {
+  assert.deepEqual(
+    specs.filter((file) => tierOf(file) === 'release' && textOf(file).includes('/support/scope.ts')),
+    [],
+  )
+})
+
 describe('the need for root, a system program or a download', () => {
   it('is recognized', () => {
     const start = (program: string) => `runToEnd(${`'${program}'`}, [])`

@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
+import { containerdReleases } from '../support/containerd-release.ts'
 import { buildImage } from '../support/oci-image.ts'
-import { testedReleases } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { startBootLab } from './boot-lab.ts'
 import { registry, skipLab } from './containerd-lab.ts'
 import { startTokenRegistry } from './private-lab.ts'
 
-const releases = (await testedReleases()).filter(({ skip }) => !skip)
+const releases = (await containerdReleases()).filter(({ skip }) => !skip)
 const limit = async (path: string) => (path.includes('/manifests/') ? 429 : undefined)
 
 it("a limit on manifests gives a new node the cluster's build only if it applies to the peers too", {

@@ -12,11 +12,12 @@ import { criSettings } from '../../lib/adapters/containerd-config/cri-settings.t
 import { talosPatch } from '../../lib/tools/cluster-installer/boot/talos.ts'
 import { bootData, bootKey, bootMachine, k3sBootHosts, talosBootFiles } from '../support/boot-machine.ts'
 import { containerdAvailable, startContainerd } from '../support/containerd.ts'
-import { containerdReleases, releasePath } from '../support/containerd-release.ts'
+import { releasePath } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { containerdConfig } from '../support/kube/containerd-config.ts'
 import { eksLayout, standardLayout } from '../support/kube/layouts.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
+import { testedReleases } from '../support/scope.ts'
 import { type SeenRequest, scriptedHandler, startScriptedRegistry } from '../support/scripted-registry.ts'
 
 const certsDir = '/etc/containerd/certs.d'
@@ -56,7 +57,7 @@ async function startServingNode(t: TestContext, image: PlatformImage, seen: Seen
   return { address: `127.0.0.1:${(server.address() as AddressInfo).port}`, stop }
 }
 
-for (const release of await containerdReleases())
+for (const release of await testedReleases())
   describe(`containerd ${release.series}`, { skip: release.skip || containerdAvailable() }, () => {
     const [major = 0, minor = 0] = release.series.split('.').map(Number)
     const path = releasePath(release)

@@ -13,7 +13,6 @@ import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { problemText } from '../support/problems.ts'
 import { startOwned } from '../support/processes.ts'
-import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { openTerminal } from '../tools/cli/on-terminal.ts'
 import { drop } from './airgap-lab.ts'
@@ -77,9 +76,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     current = image
   })
 
-  it('restores the copy of a wiped node without waiting for an absent one, and fails drain-check for the other holder until then', {
-    skip: beyondGate,
-  }, async () => {
+  it('restores the copy of a wiped node without waiting for an absent one, and fails drain-check for the other holder until then', async () => {
     const last = lab.node(1)
     const verdict = async () => (await last.starling.ops<DrainView>(`drain-check/${nameOf(last)}`)).code
     await setRunning(lab.node(0), false)
@@ -92,9 +89,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await eventually(async () => (await listImports(lab.node(0)))[0]?.copies === 2, waiting)
   })
 
-  it('changes nothing after a truncated archive, a registry that is not mirrored, a foreign platform or a full disk', {
-    skip: beyondGate,
-  }, async () => {
+  it('changes nothing after a truncated archive, a registry that is not mirrored, a foreign platform or a full disk', async () => {
     const before = await stores()
     const { file: cut } = await archive('cut')
     await truncate(cut, 1_000_000)
@@ -114,7 +109,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     }
   })
 
-  it('changes nothing after Ctrl-C, with and without the plugin', { skip: beyondGate }, async () => {
+  it('changes nothing after Ctrl-C, with and without the plugin', async () => {
     const before = await stores()
     const bytes = await readFile((await archive('interrupted')).file)
     const { containerd, starling } = lab.node(0)
@@ -135,9 +130,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     }
   })
 
-  it('serves latest without access to the ConfigMap, and removes all tags of a repository from a returning node', {
-    skip: beyondGate,
-  }, async () => {
+  it('serves latest without access to the ConfigMap, and removes all tags of a repository from a returning node', async () => {
     const repository = `${registry}/team/other`
     const [latest, tagged] = [
       await archive('latest', `${repository}:latest`),
@@ -159,7 +152,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await eventually(async () => !String(await listings('images')).includes(repository), waiting)
   })
 
-  it('needs space for the base of a bundle only once', { skip: beyondGate }, async () => {
+  it('needs space for the base of a bundle only once', async () => {
     const base = await buildImage({ seed: 'large base', layers: [{ sizeBytes: 5_000_000 }] })
     const bundle = await Array.fromAsync([1, 2, 3, 4, 5, 6, 7, 8], async (tag) => ({
       name: `${registry}/team/bundle:${tag}`,
@@ -171,9 +164,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     assert.doesNotMatch(String(await listings('images')), /bundle/)
   })
 
-  it('updates a tag on a node above the disk limit, and fails while a full node keeps the old build', {
-    skip: beyondGate,
-  }, async () => {
+  it('updates a tag on a node above the disk limit, and fails while a full node keeps the old build', async () => {
     const [tight, tag] = [lab.node(2), `${registry}/team/tight:1`]
     const build = (seed: string, sizeBytes: number) => archive(seed, tag, { layers: [{ sizeBytes }] })
     await succeed('import', (await build('tight 1', 30_000)).file, '--copies=1')
@@ -192,9 +183,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await succeed('remove', tag, '--yes')
   })
 
-  it('leaves an image that another tool has pinned, and can end an import without deleting its image', {
-    skip: beyondGate,
-  }, async () => {
+  it('leaves an image that another tool has pinned, and can end an import without deleting its image', async () => {
     const [pause, kept] = [`${registry}/team/pause:1`, `${registry}/team/ended:1`]
     const small = { layers: [{ sizeBytes: 1000 }] }
     const [original, imported] = [
@@ -241,9 +230,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     )
   })
 
-  it('reports a deleted ConfigMap and a new node with another build, and restores every entry with one command', {
-    skip: beyondGate,
-  }, async () => {
+  it('reports a deleted ConfigMap and a new node with another build, and restores every entry with one command', async () => {
     const [holder, joining] = [lab.node(1), lab.node(2)]
     const configMap = join(dir, 'bin', 'config-map')
     const keys = await readdir(configMap)
@@ -259,7 +246,7 @@ describe('kubectl starling import and remove, with a registry that requires cred
     await eventually(async () => (await pinnedOn(current)).length === 2, waiting)
   })
 
-  it('reports an import as lost when its only copy lacks a layer', { skip: beyondGate }, async () => {
+  it('reports an import as lost when its only copy lacks a layer', async () => {
     const [tag, holder] = [`${registry}/team/damaged:1`, lab.node(0)]
     const { file, image } = await archive('damaged', tag)
     await succeed('import', file, '--copies=1', '--node', nameOf(holder))

@@ -15,7 +15,6 @@ import {
   type TestImage,
   without,
 } from '../support/oci-image.ts'
-import { beyondGate } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import {
   type Lab,
@@ -263,9 +262,7 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
 
   for (const setting of ['credentials', [`${registry}/closed`], []] as const) {
     const label = typeof setting === 'string' ? setting : `list${setting.length}`
-    it(`with private: ${JSON.stringify(setting)}, the registry resolves a private tag, and peers a public one that it does not`, {
-      skip: setting !== 'credentials' && beyondGate,
-    }, async (t) => {
+    it(`with private: ${JSON.stringify(setting)}, the registry resolves a private tag, and peers a public one that it does not`, async (t) => {
       const others = setting === installedSettings.private ? {} : { public: undefined }
       for (const { starling } of lab.nodes)
         await setPrivate(starling, typeof setting === 'string' ? setting : [...setting], others)
@@ -283,8 +280,6 @@ describe('with resolveTags: current', { skip: skipLab }, () => {
       await readyForOutage(lab.node(2), `open/${label}:latest`, moved)
       // The registry accepts requests, and never responds.
       const outage = Promise.withResolvers<number>()
-      // The gate waits for silence only once, in the tests of the second entry.
-      if (beyondGate) outage.resolve(503)
       intercept = () => outage.promise
       const startedMs = performance.now()
       await gets(lab.node(2), `open/${label}:latest`, moved).finally(() => outage.resolve(503))

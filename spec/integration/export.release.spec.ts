@@ -6,12 +6,12 @@ import type { TransfersView } from '../../lib/base/core/activity-view.ts'
 import { digestHex } from '../../lib/base/core/digest.ts'
 import type { ImageView } from '../../lib/base/core/ops-view.ts'
 import { startContainerd } from '../support/containerd.ts'
+import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { fakeKubectl } from '../support/fake-kubectl.ts'
 import { buildImage, buildIndex, hostPlatform } from '../support/oci-image.ts'
 import { runOrFail } from '../support/processes.ts'
-import { testedReleases } from '../support/scope.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { runCli } from '../tools/cli/run-cli.ts'
@@ -85,7 +85,7 @@ describe('starling export, while a registry that requires credentials is down', 
     assert.equal(code, 0, stderr)
     assert.equal((await stat(file)).mode & 0o777, 0o600)
     assert.deepEqual(stderr.match(/(?<=^ {2})\S+/gm), [names.secret, names.own])
-    for (const [at, release] of (await testedReleases()).entries()) {
+    for (const [at, release] of (await containerdReleases()).entries()) {
       const containerd = await startContainerd({ dir: join(dir, `cd${at}`), release, cri: {} })
       await using _stop = { [Symbol.asyncDispose]: () => containerd.kill() }
       await containerd.ctr(
@@ -131,7 +131,7 @@ describe('starling export, while a registry that requires credentials is down', 
   it('writes an archive without indexes, which loads as in kind', async () => {
     const { code, stderr } = await exportTo(`${names.secret}@${index.root.digest}`, '--without-index')
     assert.equal(code, 0, stderr)
-    for (const [at, release] of (await testedReleases()).entries()) {
+    for (const [at, release] of (await containerdReleases()).entries()) {
       const containerd = await startContainerd({ dir: join(dir, `kind${at}`), release, cri: {} })
       await using _stop = { [Symbol.asyncDispose]: () => containerd.kill() }
       await containerd.ctr('images', 'import', '--all-platforms', '--digests', '--snapshotter=native', file)

@@ -246,7 +246,7 @@ describe('a new image that several nodes pull concurrently', { skip: skipLab }, 
     measure('copies with a cancelled follower', sharedCopies(lab, size), { atMost: 2.3 })
   })
 
-  it('completes for two platforms, and shares their common layers', async () => {
+  it('completes for two platforms, and shares their common layers', { skip: beyondGate }, async () => {
     const shared = [{ sizeBytes: 8 * mib }, { sizeBytes: 3000 }]
     const host = hostPlatform()
     const other = { os: 'linux', architecture: host.architecture === 'arm64' ? 'amd64' : 'arm64' }

@@ -14,12 +14,12 @@ import { type Directories, startHistories } from '../adapters/hosts-toml/histori
 import { startConnectProxy } from '../support/connect-proxy.ts'
 import { startContainerd, type TestContainerd } from '../support/containerd.ts'
 import { fc } from '../support/fast-check.ts'
-import { isGate, testedReleases } from '../support/scope.ts'
+import { beyondGate, testedReleases } from '../support/scope.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { makeTestAuthority, makeTestCluster } from '../support/test-trust.ts'
 import { skipLab } from './containerd-lab.ts'
 
-const numRuns = Number(process.env.STARLING_SIM_RUNS ?? (isGate ? 5 : 20))
+const numRuns = Number(process.env.STARLING_SIM_RUNS ?? 20)
 const lineOf = (host: unknown, headers: Readonly<Record<string, unknown>>) =>
   [host, headers.authorization, headers['x-token']].join()
 
@@ -68,13 +68,14 @@ for (const release of skipLab === false ? await testedReleases() : []) {
         }
     }
 
-    for (const [name, steps] of Object.entries(samples))
-      it(`if ${name}`, () => histories.play(steps, compare))
+    for (const [index, [name, steps]] of Object.entries(samples).entries())
+      it(`if ${name}`, { skip: index % 4 !== 0 && beyondGate }, () => histories.play(steps, compare))
 
-    it('in random histories', () =>
+    it('in random histories', { skip: beyondGate }, () =>
       fc.assert(
         fc.property(history, (steps) => histories.play(steps, compare)),
         { numRuns, endOnFailure: true },
-      ))
+      ),
+    )
   })
 }

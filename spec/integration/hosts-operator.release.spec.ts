@@ -7,11 +7,11 @@ import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
 import { recordedCerts, restoreCerts } from '../adapters/hosts-toml/recorded-certs.ts'
+import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { hasProblem, problemCodesOf } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { testedReleases } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { registry, skipLab } from './containerd-lab.ts'
 import { operatorLab, waits } from './hosts-operator-lab.ts'
@@ -20,7 +20,7 @@ import { pull } from './private-lab.ts'
 /** The hosts.toml files of these releases name TLS material in `certs.d`, which their conversion removes. */
 const withOwnTls = ['52a11e0d', 'a73cf0fb', '5b58b9fd', 'b616958a']
 
-for (const release of skipLab === false ? await testedReleases() : []) {
+for (const release of skipLab === false ? await containerdReleases() : []) {
   describe(`with containerd ${release.series}`, { skip: release.skip }, () => {
     const {
       cacheRequests,

@@ -162,7 +162,9 @@ describe('kept copies after an upgrade from 0.9.0', {
     await waitKept(first.starling, secret, 2)
   })
 
-  it('report a tag that the registry has withdrawn, until all its builds are removed', async (test) => {
+  it('report a tag that the registry has withdrawn, until all its builds are removed', {
+    skip: beyondGate,
+  }, async (test) => {
     const name = nameOf('open/withdrawn:1')
     const builds = [
       await keep('open/withdrawn:1', await build('w1')),

@@ -7,7 +7,6 @@ import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { beyondGate } from '../support/scope.ts'
 import { registry, skipLab } from './containerd-lab.ts'
 import { collectImages, fillTo, keptObjects, startKeepLab, waiting, waitKept } from './keep-lab.ts'
 import { pull } from './private-lab.ts'
@@ -41,7 +40,7 @@ it("a server's keep rules copy an agent's import, which stays one, also in image
 })
 
 it("a rule's last copy stays at 91 % with evictionPercent 95, although keepUsed is off", {
-  skip: skipLab || beyondGate,
+  skip: skipLab,
 }, async () => {
   await using undo = new AsyncDisposableStack()
   const settings = { keep: [{ images: registry, copies: 1 }], keepUsed: { evictionPercent: 95 } }

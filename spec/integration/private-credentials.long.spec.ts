@@ -67,7 +67,7 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     ['private repositories of one owner', 'team/cart', 'team/mail'],
     ['public repositories', 'open/cart', 'open/mail'],
   ] as const)
-    it(`shares a layer in flight between ${between}`, async () => {
+    it(`shares a layer in flight between ${between}`, { skip: beyondGate }, async () => {
       const { base, layer, finish } = await startDownload(world.lab, from)
       const name = await push(to, await buildImage({ seed: 'mail', base, layers: [{ sizeBytes: 1000 }] }))
       const pulling = pull(second, name, pullSecret)
@@ -116,7 +116,9 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     await pull(second, name)
   })
 
-  it('reports held images that their registry lacks, with a fix that works', async () => {
+  it('reports held images that their registry lacks, with a fix that works', {
+    skip: beyondGate,
+  }, async () => {
     const [deleted, imported] = [await push('open/deleted'), await push('team/imported')]
     await first.starling.stop()
     await world.lab.import(0, imported, await imageOf('team/imported1'))
@@ -152,7 +154,9 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     }
   })
 
-  it('explains a held image that counts as private, with the step at fault and a fix', async () => {
+  it('explains a held image that counts as private, with the step at fault and a fix', {
+    skip: beyondGate,
+  }, async () => {
     const name = await push('team/explained')
     await pull(first, name, pullSecret)
     await shows(second, name, 'private')
@@ -232,7 +236,9 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     await finish()
   })
 
-  it("serves a public image although a firewall's web page blocks its registry, or that has lost it", async () => {
+  it("serves a public image although a firewall's web page blocks its registry, or that has lost it", {
+    skip: beyondGate,
+  }, async () => {
     const name = await push('open/lasting')
     await pull(first, name)
     await Promise.all([second, third].map((node) => shows(node, name, 'public')))
@@ -278,7 +284,9 @@ describe('access to private images with real containerd', { skip: skipLab }, () 
     assert.ok(!(await reports(first, 'PRIVATE_UNVERIFIED', madeUp)))
   })
 
-  it('provokes fewer than five refusals when a node starts with many private tags', async () => {
+  it('provokes fewer than five refusals when a node starts with many private tags', {
+    skip: beyondGate,
+  }, async () => {
     const names = await Promise.all(
       Array.from({ length: 15 }, (_, tag) => push('team/many', undefined, `${tag}`)),
     )

@@ -107,7 +107,7 @@ describe('the detection of private images with real containerd', { skip: skipLab
     }
   })
 
-  it('reports the missing proxy in status, check and the metric', async () => {
+  it('reports the missing proxy in status, check and the metric', { skip: beyondGate }, async () => {
     const node = lab.node(0)
     assert.ok(await reports(node, 'PRIVATE_UNVERIFIED', registry))
     assert.match(
@@ -191,7 +191,7 @@ describe('the detection of private images with real containerd', { skip: skipLab
     await assert.rejects(pull(lab.node(1), `${repository}@${image.root.digest}`), denied)
   })
 
-  it('names public.imports for an import that its registry refuses', async (test) => {
+  it('names public.imports for an import that its registry refuses', { skip: beyondGate }, async (test) => {
     const [importer, other] = [lab.node(0), lab.node(1)]
     const name = `${registry}/team/unshared:1`
     route(upstream.host)
@@ -237,9 +237,7 @@ describe('the detection of private images with real containerd', { skip: skipLab
       for (const name of [...built, ...archived]) await pull(lab.node(2), name)
     })
 
-    it('tells an image that K3s has imported from one that it has pulled and pinned', {
-      skip: beyondGate,
-    }, async () => {
+    it('tells an image that K3s has imported from one that it has pulled and pinned', async () => {
       for (const [index, holder] of lab.nodes.entries()) {
         const { starling, containerd } = holder
         const other = lab.node((index + 1) % 3)
@@ -285,7 +283,9 @@ describe('the detection of private images with real containerd', { skip: skipLab
     })
   })
 
-  it('names a node without the setting on every node, until it is corrected', async () => {
+  it('names a node without the setting on every node, until it is corrected', {
+    skip: beyondGate,
+  }, async () => {
     await setPrivate(lab.node(2).starling, [])
     for (const node of lab.nodes)
       await eventually(() => reports(node, 'PRIVATE_SETTING_DIFFERS', 'on node-3 '))

@@ -19,7 +19,6 @@ import { describeFinding } from '../mirror/access/histories/run.ts'
 import { simulationSeed } from '../sim/random.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
-import { beyondGate } from '../support/scope.ts'
 import { skipLab } from './containerd-lab.ts'
 
 describe('pulls with real containerd, compared with a node without Starling', { skip: skipLab }, () => {
@@ -35,26 +34,18 @@ describe('pulls with real containerd, compared with a node without Starling', { 
   }
 
   // Each kept build takes seconds, so only the outages run containers. The next test repeats them without.
-  // The gate plays every sample in simulation, and every other one here.
   for (const [index, [title, steps]] of Object.entries({ ...samples, ...tagSamples }).entries())
-    it(`keep the contract ${title}`, { skip: index % 2 === 0 && index > 0 && beyondGate }, () =>
-      run(1_000_000 + index, steps, title in outageSamples),
-    )
+    it(`keep the contract ${title}`, () => run(1_000_000 + index, steps, title in outageSamples))
 
   for (const [index, [title, steps]] of Object.entries(failureSamples).entries())
     it(`keep the contract ${title}`, () => run(4_000_000 + index, steps))
 
-  it('keep the contract with a slow cache before a dead registry', { skip: beyondGate }, () =>
-    run(5_000_000, slowCacheSample),
-  )
+  it('keep the contract with a slow cache before a dead registry', () => run(5_000_000, slowCacheSample))
 
-  it(
-    'keep the contract through a block, a declared outage, a healthy minute and a refusal',
-    { skip: beyondGate },
-    () => run(6_000_000, withdrawalSample),
-  )
+  it('keep the contract through a block, a declared outage, a healthy minute and a refusal', () =>
+    run(6_000_000, withdrawalSample))
 
-  it('keep the contract in outages without a second entry in hosts.toml', { skip: beyondGate }, async (t) => {
+  it('keep the contract in outages without a second entry in hosts.toml', async (t) => {
     world.layout.hasSecondEntry = false
     t.after(() => Object.assign(world.layout, { hasSecondEntry: true }))
     for (const [index, steps] of Object.values(outageSamples).entries()) await run(2_000_000 + index, steps)
@@ -74,11 +65,9 @@ describe('pulls with real containerd, compared with a node without Starling', { 
     return run(3_000_000, steps, true)
   })
 
-  it('keep the contract through a generated history', { skip: beyondGate }, () => run(simulationSeed(1), 16))
+  it('keep the contract through a generated history', () => run(simulationSeed(1), 16))
 
-  it('check stored grants without a basis again once the registry responds, and explain their basis', {
-    skip: beyondGate,
-  }, async () => {
+  it('check stored grants without a basis again once the registry responds, and explain their basis', async () => {
     const { upstreams, lab, registry } = world
     const holder = lab.node(0).starling
     const [open, closed] = [`${registry}/open/old:1`, `${registry}/team/old:1`]

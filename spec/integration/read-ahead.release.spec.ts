@@ -10,7 +10,6 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { realisticImage } from '../support/realistic-image.ts'
-import { beyondGate } from '../support/scope.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { digestOnDisk, type Lab, type LabNode, registry, skipLab, startLab } from './containerd-lab.ts'
 import { kubeletPull } from './cri-rollout.ts'
@@ -97,9 +96,7 @@ describe('followers that read a private image ahead', { skip }, () => {
       )
   })
 
-  it("finish after the leader's Starling is killed, and delete the files of a cancelled pull", {
-    skip: beyondGate,
-  }, async () => {
+  it("finish after the leader's Starling is killed, and delete the files of a cancelled pull", async () => {
     const { image, name, leading } = await lead('faults')
     const [cancelled, other] = [lab.node(1), lab.node(2)]
     const pulls = Promise.all([leading, kubeletPull(other, name)])

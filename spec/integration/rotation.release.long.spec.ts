@@ -17,7 +17,6 @@ import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { runToEnd } from '../support/processes.ts'
-import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 
 const imageName = 'registry.test/team/app:1'
@@ -169,9 +168,7 @@ describe('key rotation and revocation in a running cluster', () => {
     await starling('node', 'forget', late.name)
   })
 
-  it('a rotation resumes and completes after its server is killed and restarted', {
-    skip: beyondGate,
-  }, async () => {
+  it('a rotation resumes and completes after its server is killed and restarted', async () => {
     const old = await keyringOf(agents[0]!)
     await starling('trust', 'rotate-psk', '--no-wait')
     await server.kill()
@@ -184,9 +181,7 @@ describe('key rotation and revocation in a running cluster', () => {
     await waitState(agents, [server], 'alive', 60_000)
   })
 
-  it('a rotation names the unresponsive node that it waits for, and can be aborted', {
-    skip: beyondGate,
-  }, async () => {
+  it('a rotation names the unresponsive node that it waits for, and can be aborted', async () => {
     const old = await keyringOf(agents[0]!)
     const silent = agents[3]!
     silent.pause()

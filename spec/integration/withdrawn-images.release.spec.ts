@@ -5,7 +5,6 @@ import { after, before, describe, it } from 'node:test'
 import { parse } from 'yaml'
 import { elapse } from '../support/elapse.ts'
 import { buildImage } from '../support/oci-image.ts'
-import { beyondGate } from '../support/scope.ts'
 import { type LabNode, registry } from './containerd-lab.ts'
 import { waitKept } from './keep-lab.ts'
 import { secrets } from './login-registry.ts'
@@ -120,9 +119,7 @@ describe('withdrawn public images beside a containerd without Starling', { skip:
     await shows(host, image.name, 'blocked')
   })
 
-  it('a brief 404 or 401 is forgotten within a minute, without a pull', {
-    skip: beyondGate,
-  }, async () => {
+  it('a brief 404 or 401 is forgotten within a minute, without a pull', async () => {
     const [missing, refused] = [await runInShop('open/missing'), await runInShop('team/refused')]
     missing.set({ admits: 'none', refusal: 404 })
     refused.set({ admits: 'valid' })

@@ -6,6 +6,7 @@ import { removedSettings } from '../../lib/base/config/removed-settings.ts'
 import { findOrFetch } from '../support/conda-programs.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
+import { beyondGate } from '../support/scope.ts'
 
 const helm = await findOrFetch('helm')
 const template = [
@@ -18,7 +19,9 @@ const template = [
 for (const name of ['helm', 'helm3'] as const) {
   const program = await findOrFetch(name)
 
-  describe(`the chart's values with ${name}`, { skip: 'missing' in program && program.missing }, () => {
+  describe(`the chart's values with ${name}`, {
+    skip: (name === 'helm3' && beyondGate) || ('missing' in program && program.missing),
+  }, () => {
     const render = (values: object, ...args: readonly string[]) =>
       runToEnd('path' in program ? program.path : name, [...template, ...args], {
         input: JSON.stringify({ image: { repository: 'starling' }, ...values }),

@@ -162,7 +162,7 @@ function journalOf({ resume, release, only, except }: RunnerOptions, isGate: boo
 }
 
 const afterQuickTier = [
-  'This was the quick tier. The rest uses real containerd and Kubernetes, and takes about 17 minutes.',
+  'This was the quick tier. The rest uses real containerd, and takes about 15 minutes.',
   'Run it as root on Debian, where it installs its programs: npm test -- --rest',
 ]
 

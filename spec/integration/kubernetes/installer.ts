@@ -11,7 +11,6 @@ import { k3sLayout } from '../../support/kube/layouts.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
 import { failingOutput, type Shell } from '../../support/kube/workstation.ts'
 import { endBy, startOwned } from '../../support/processes.ts'
-import { beyondGate } from '../../support/scope.ts'
 import { nodeCredential } from './k3s-files.ts'
 
 const waiting = { timeoutMs: 60_000, intervalMs: 500 }
@@ -24,9 +23,7 @@ export function preflightTests(getCluster: () => KubeCluster, shell: Shell): voi
     assert.doesNotMatch(await shell('kubectl get namespaces'), /starling/)
   })
 
-  it('names the nodes with a taken port or a bypassed mirror, and leaves nothing behind', {
-    skip: beyondGate,
-  }, async (test) => {
+  it('names the nodes with a taken port or a bypassed mirror, and leaves nothing behind', async (test) => {
     const [first, second] = getCluster().machines as [KubeMachine, KubeMachine]
     const listen = "require('node:net').createServer().listen(5011)"
     const [enter = '', ...target] = second.entry().slice(0, 3)
@@ -66,9 +63,7 @@ export function installedReleaseTests(getCluster: () => KubeCluster, shell: Shel
     assert.doesNotMatch(await nodes()[0].type('ctr', '-n', 'k8s.io', 'images', 'ls', '-q'), /install-check/)
   })
 
-  it('upgrades to another program after an interruption, keeps its values, and rolls back, while no pull fails', {
-    skip: beyondGate,
-  }, async () => {
+  it('upgrades to another program after an interruption, keeps its values, and rolls back, while no pull fails', async () => {
     const cluster = getCluster()
     await pushImage(cluster.registry, 'team/steady:1', await sleepingImage('steady'))
     const next = join(cluster.dir, 'next')

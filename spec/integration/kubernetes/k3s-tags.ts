@@ -9,7 +9,6 @@ import { type KubeCluster, refusePod, runPod } from '../../support/kube/cluster.
 import { sleepingImage } from '../../support/kube/images.ts'
 import { k3sLayout } from '../../support/kube/layouts.ts'
 import type { KubeMachine } from '../../support/kube/machine.ts'
-import { beyondGate } from '../../support/scope.ts'
 import { htpasswd, startUpstreamRegistry } from '../../support/upstream-registry.ts'
 
 const waiting = { timeoutMs: 60_000, intervalMs: 500 }
@@ -55,7 +54,7 @@ export function publicTagTests(getCluster: () => KubeCluster): void {
     return id.split('@')[1]
   }
 
-  it("runs the new build while only Starling's DNS is down", { skip: beyondGate }, async (test) => {
+  it("runs the new build while only Starling's DNS is down", async (test) => {
     const { registry } = getCluster()
     const [, second] = nodes()
     const files = `${k3sLayout.root}/io.containerd.grpc.v1.cri/sandboxes/*/resolv.conf`
@@ -72,9 +71,7 @@ export function publicTagTests(getCluster: () => KubeCluster): void {
     assert.ok((await problemsOn(second)).includes('REGISTRY_UNREACHABLE'))
   })
 
-  it('runs a public image while the registry responds 401, and reports a pull that fails', {
-    skip: beyondGate,
-  }, async () => {
+  it('runs a public image while the registry responds 401, and reports a pull that fails', async () => {
     const cluster = getCluster()
     const [first, second] = nodes()
     const [image, missing] = ['docker.io/team/locked:1', 'docker.io/team/later:1']

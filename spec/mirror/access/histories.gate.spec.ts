@@ -7,7 +7,7 @@ import { describeFinding, runHistory } from './histories/run.ts'
 import { startSimulatedWorld } from './histories/simulated-world.ts'
 
 const firstSeed = simulationSeed(1)
-const gateSeeds = { credentials: 30, list: 15 }
+const gateSeeds = { credentials: 15, list: 8 }
 
 for (const mode of modes)
   test(`generated histories follow the manual's rules in the mode ${mode}`, async (t) => {

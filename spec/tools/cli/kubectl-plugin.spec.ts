@@ -1,4 +1,4 @@
-// The plugin as its users see it, with a fake kubectl and fake pods. spec/wiring/plugin.gate.spec.ts has real nodes.
+// The plugin as its users see it, with a fake kubectl and fake pods. spec/wiring/plugin.release.spec.ts has real nodes.
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'

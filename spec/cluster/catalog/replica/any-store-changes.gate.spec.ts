@@ -7,6 +7,7 @@ import { StoreView } from '../../../../lib/base/core/store-view.ts'
 import { isReserved } from '../../../../lib/cluster/catalog/replica/listed-names.ts'
 import { maxDepth } from '../../../../lib/cluster/catalog/replica/reach.ts'
 import { fc } from '../../../support/fast-check.ts'
+import { isGate } from '../../../support/scope.ts'
 import { AnnouncedStore, blob, image } from './store-changes.ts'
 import { digestOf } from './support.ts'
 
@@ -156,7 +157,7 @@ describe('any sequence of store changes', () => {
             }
           }
         }),
-        { numRuns: 300 },
+        { numRuns: isGate ? 100 : 300 },
       )
     })
 })

@@ -12,7 +12,6 @@ import { eventually, repeatUntil } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { hasProblem } from '../support/problems.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
-import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 
 const withinMs = 30_000
@@ -74,9 +73,7 @@ describe('node addresses', { skip: skipWithoutNamespaces() }, () => {
     })
   })
 
-  it('holders behind a firewall are avoided and reported, but remain the last resort without a registry', {
-    skip: beyondGate,
-  }, async () => {
+  it('holders behind a firewall are avoided and reported, but remain the last resort without a registry', async () => {
     await using network = await namespaceNetwork(3)
     await withCluster({ nodes: 3, network, configure: plain }, async ({ nodes, node }) => {
       const image = await offer(node(0), nodes)

@@ -9,7 +9,6 @@ import { k3sLayout } from '../support/kube/layouts.ts'
 import { findKubernetes } from '../support/kube/programs.ts'
 import { openWorkstation, type Shell } from '../support/kube/workstation.ts'
 import { codeBlocks } from '../support/manual.ts'
-import { beyondGate, isGate } from '../support/scope.ts'
 import { imperfectClusterTests } from './kubernetes/imperfect-cluster.ts'
 import { installedReleaseTests, preflightTests } from './kubernetes/installer.ts'
 import { addSearchDomain, writeK3sHosts, writeK3sKeys } from './kubernetes/k3s-files.ts'
@@ -107,21 +106,9 @@ describe('an installation on the layout of K3s', { skip: 'missing' in programs &
   publicTagTests(() => cluster)
   installedReleaseTests(() => cluster, type)
   pluginTests(() => cluster, type)
-  describe('in further situations', { skip: beyondGate }, () => {
+  describe('in further situations', () => {
     k3sPolicyTests(() => cluster, type)
     restrictedNetworkTests(() => cluster, type)
     imperfectClusterTests(() => cluster)
   })
-
-  // The further situations include an uninstallation during pulls.
-  if (isGate)
-    it('uninstalls with the default options', async () => {
-      await shell('kubectl starling uninstall')
-      assert.doesNotMatch(await shell('kubectl get daemonsets,configmaps -n starling -o name'), /starling/)
-      for (const node of cluster.machines)
-        assert.equal(
-          await node.type('sh', '-c', `grep -rl 127.0.0.1:5002 ${k3sLayout.configDir}/certs.d || true`),
-          '',
-        )
-    })
 })

@@ -9,7 +9,6 @@ import { eventually } from '../support/eventually.ts'
 import { codeBlocks } from '../support/manual.ts'
 import { projectDir } from '../support/project.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { waitHolders } from './containerd-lab.ts'
@@ -103,9 +102,7 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
   })
 
   for (const [index, registry] of [plain, selfSigned, company].entries()) {
-    it(`pull, share, build on and push the images of ${registry}`, {
-      skip: registry !== company && beyondGate,
-    }, async () => {
+    it(`pull, share, build on and push the images of ${registry}`, async () => {
       await assertShared(registry, `team/app-${index}`)
       await assertPushes(`${registry}/team/app-${index}:1`)
     })
@@ -161,7 +158,7 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
 
   it('pull and push with ctr --plain-http', () => assertPlainCtr(lab, 'moby'))
 
-  it("follow the daemon's flags, and drop a setting that was removed", { skip: beyondGate }, async () => {
+  it("follow the daemon's flags, and drop a setting that was removed", async () => {
     await restartDocker({}, '--insecure-registry', byFlag)
     await waitForFile(byFlag)
     // The registry is in use, so a copy of `_default` replaces its file.
@@ -173,7 +170,7 @@ describe('Docker hosts, beside a control without Starling', { skip }, () => {
     await assertShared(byFlag, 'team/flag')
   })
 
-  it('leave the registries of an insecure range alone, and report that', { skip: beyondGate }, async () => {
+  it('leave the registries of an insecure range alone, and report that', async () => {
     await restartDocker({ 'insecure-registries': [`${lab.network.hostAddress}/24`] })
     await waitForFile('_default', false)
     await lab.publish('team/range')

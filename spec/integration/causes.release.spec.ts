@@ -22,7 +22,6 @@ import { buildImage } from '../support/oci-image.ts'
 import { codedLine } from '../support/problems.ts'
 import { runToEnd } from '../support/processes.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { beyondGate } from '../support/scope.ts'
 import { starlingBin } from '../support/starling-program.ts'
 import { makeTestKeyring } from '../support/test-trust.ts'
 
@@ -149,7 +148,7 @@ describe('status and check', { concurrency: 3 }, () => {
     })
   })
 
-  it('report a running member whose PSK has changed', { skip: beyondGate }, async () => {
+  it('report a running member whose PSK has changed', async () => {
     await withCluster({ nodes: 2 }, async (cluster) => {
       const [first, second] = [cluster.node(0), cluster.node(1)]
       await writeFile(join(second.trustDir, 'psk'), formatKeyring(makeTestKeyring()), { mode: 0o600 })
@@ -187,7 +186,7 @@ describe('status and check', { concurrency: 3 }, () => {
     })
   })
 
-  it('report a node as down that is killed during a PSK handshake', { skip: beyondGate }, async () => {
+  it('report a node as down that is killed during a PSK handshake', async () => {
     await withCluster({ nodes: 2 }, async (cluster) => {
       const [left, killed] = [cluster.node(0), cluster.node(1)]
       killed.pause()
@@ -199,7 +198,7 @@ describe('status and check', { concurrency: 3 }, () => {
     })
   })
 
-  it('report since when a killed node has not responded', { skip: beyondGate }, async () => {
+  it('report since when a killed node has not responded', async () => {
     await withCluster({ nodes: 2 }, async (cluster) => {
       const [left, killed] = [cluster.node(0), cluster.node(1)]
       await killed.kill()

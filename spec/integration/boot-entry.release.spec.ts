@@ -6,15 +6,18 @@ import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import { withoutBootKeys } from '../../lib/cluster/trust/boot-keys.ts'
 import { createBootKeys } from '../support/boot-entry.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
-import { type ContainerdRelease, enforcesDestinations } from '../support/containerd-release.ts'
+import {
+  type ContainerdRelease,
+  containerdReleases,
+  enforcesDestinations,
+} from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { buildImage } from '../support/oci-image.ts'
-import { beyondGate, testedReleases } from '../support/scope.ts'
 import { pullSecret } from '../support/upstream-registry.ts'
 import { type BootLab, type NewNode, startBootLab, waiting } from './boot-lab.ts'
 import { registry, skipLab } from './containerd-lab.ts'
 
-const releases = await testedReleases()
+const releases = await containerdReleases()
 
 /** With a destination policy, containerd shows only the status of the request for a name, and otherwise the entry's advice. */
 const adviceOr = (release: ContainerdRelease, error: RegExp, advice: RegExp) =>
@@ -84,17 +87,10 @@ describe('the boot entry', { skip: skipLab || skipWithoutNamespaces() }, () => {
         ['an unknown CA', { SSL_CERT_FILE: '/dev/null' }, /certificate signed by unknown authority/],
         ['a failure of DNS', { HTTPS_PROXY: '' }, /dial tcp: lookup /],
       ] as const)
-        it(`shows ${fault} on the new node`, { skip: beyondGate }, async () => {
+        it(`shows ${fault} on the new node`, async () => {
           await using broken = await boot.addNewNode(release, undefined, env)
           await assert.rejects(broken.pull(`${registry}/open/absent:1`), adviceOr(release, error, /DNS, CAs/))
         })
-
-      it('leaves a private image to the registry with a public-only key', async (t) => {
-        t.after(() => node.useEntry(boot.keys.full))
-        await node.useEntry(boot.keys.public)
-        assert.equal(await sourceOf(await boot.seed('team'), pullSecret), 'registry')
-        assert.equal(await sourceOf(await boot.seed('open')), 'peers')
-      })
 
       it('serves public images in an outage, by tag and by digest, but no private one', async () => {
         const [first, second, secret] = [
@@ -134,9 +130,7 @@ describe('the boot entry', { skip: skipLab || skipWithoutNamespaces() }, () => {
         assert.equal(await isWarned(), false)
       })
 
-      it('sends the key of an earlier boot CA to the registry, and warns', {
-        skip: beyondGate,
-      }, async (t) => {
+      it('sends the key of an earlier boot CA to the registry, and warns', async (t) => {
         t.after(() => boot.install(boot.keys.data))
         const image = await boot.seed('open')
         await boot.install((await createBootKeys([boot.serving.starling.address])).data)

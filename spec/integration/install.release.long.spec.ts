@@ -6,20 +6,19 @@ import { builtBin } from '../support/built.ts'
 import { namespaceNetwork, skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import type { ClusterNetwork } from '../support/cluster/network.ts'
 import { hasLiveHolder } from '../support/cluster/views.ts'
-import { releasePath } from '../support/containerd-release.ts'
+import { containerdReleases, releasePath } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
 import { type PlainMachine, plainMachine } from '../support/plain-machine.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { testedReleases } from '../support/scope.ts'
 import { type TempFolder, tempFolder } from '../support/temp-folder.ts'
 import { makeTestAuthority } from '../support/test-trust.ts'
 
 const image = 'images.test/team/app:1'
 const starling = ['/opt/node/node', '/opt/starling/bin/starling.js'] as const
 
-for (const release of await testedReleases()) {
+for (const release of await containerdReleases()) {
   describe(`starling install on plain machines with containerd ${release.series}`, {
     skip: release.skip || skipWithout('unshare', 'nsenter') || skipWithoutNamespaces(),
   }, () => {

@@ -5,7 +5,6 @@ import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { type RealisticImageSpec, realisticImage } from '../support/realistic-image.ts'
-import { beyondGate } from '../support/scope.ts'
 import { ingestedBytes, type Lab, registry, skipLab, startLab, waitHolders } from './containerd-lab.ts'
 import { kubeletPull, reconfigureContainerds } from './cri-rollout.ts'
 import { mib, rightEverywhere, sharedCopies } from './flights-lab.ts'
@@ -67,9 +66,7 @@ describe("containerd's download slots", { skip: skipLab || newest?.skip }, () =>
     [3, mib],
   ]) {
     const ranges = rangeBytes === 0 ? '' : ' and parallel ranges'
-    it(`with ${slots} slots${ranges}, nodes that pull two images in opposite orders share their downloads`, {
-      skip: (slots !== 3 || rangeBytes === 0) && beyondGate,
-    }, async () => {
+    it(`with ${slots} slots${ranges}, nodes that pull two images in opposite orders share their downloads`, async () => {
       await setTransfer({ max_concurrent_downloads: slots, concurrent_layer_fetch_buffer: rangeBytes })
       await shareTwoImages(`slots-${slots}-${rangeBytes}`)
     })
@@ -88,9 +85,7 @@ describe("containerd's download slots", { skip: skipLab || newest?.skip }, () =>
   })
 
   for (const [victim, index] of Object.entries({ holder: 0, puller: 1 })) {
-    it(`with parallel ranges, a pull survives the loss of Starling on the ${victim}`, {
-      skip: beyondGate,
-    }, async () => {
+    it(`with parallel ranges, a pull survives the loss of Starling on the ${victim}`, async () => {
       await setTransfer({ max_concurrent_downloads: 3, concurrent_layer_fetch_buffer: mib })
       const { image, name } = await push({ seed: victim, layerCount: 1, sizeBytes: 40 * mib })
       const [holder, puller] = [lab.node(0), lab.node(1)]

@@ -5,7 +5,6 @@ import { skipLab } from '../integration/containerd-lab.ts'
 import { skipWithoutNamespaces } from '../support/cluster/namespaces.ts'
 import { measure } from '../support/limits.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { beyondGate } from '../support/scope.ts'
 import { hangMs, latenessOf, registryViolations, violationsOf } from './pull-limits.ts'
 import { registryLimitBytes } from './registry-limit.ts'
 import { failuresOf, Scene, type Situation, type SituationResult } from './situations/scene.ts'
@@ -35,9 +34,7 @@ async function check(
 }
 
 describe('with a registry that needs credentials', { skip: skipLab || skipWithoutNamespaces() }, () => {
-  it("a leader's hung download blocks neither its followers nor an unrelated image", {
-    skip: beyondGate,
-  }, async () => {
+  it("a leader's hung download blocks neither its followers nor an unrelated image", async () => {
     await using testbed = await start(situations['hung-leader'])
     await check(testbed, 'hung-leader', ({ comparisons, unrelated }) => {
       measure(...latenessOf('hung-leader', [...comparisons, ...unrelated]))
@@ -45,9 +42,7 @@ describe('with a registry that needs credentials', { skip: skipLab || skipWithou
     })
   })
 
-  it('pulls without a registry wait for a holder with a limited upload rate', {
-    skip: beyondGate,
-  }, async () => {
+  it('pulls without a registry wait for a holder with a limited upload rate', async () => {
     await using testbed = await start(situations['limited-holder'])
     await check(testbed, 'limited-holder')
   })
@@ -58,7 +53,7 @@ describe('with a registry that needs credentials', { skip: skipLab || skipWithou
   })
 
   it('a holder behind a round trip of one second is measured and serves a pull', {
-    skip: beyondGate || skipWithout('ethtool'),
+    skip: skipWithout('ethtool'),
   }, async () => {
     await using testbed = await start(situations['distant-holder'])
     await check(testbed, 'distant-holder')

@@ -13,7 +13,6 @@ import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { beyondGate } from '../support/scope.ts'
 
 const nameOf = (repository: string) => `registry.test/${repository}:1`
 const imageOf = (seed: string, sizeBytes = 50_000) => buildImage({ seed, layers: [{ sizeBytes }] })
@@ -113,7 +112,7 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     },
   }
   for (const [index, [what, change]] of Object.entries(changes).entries())
-    it(`recovers two nodes when one ${what}`, { skip: beyondGate }, async (t) => {
+    it(`recovers two nodes when one ${what}`, async (t) => {
       const [all, changed, [other]] = [pick(0, 1, 2, 3), pick(2, 3), pick(0)]
       assert.ok(other)
       const put = async (holder: ClusterNode, when: string) => {
@@ -281,9 +280,7 @@ describe('a cluster on a faulty network with a small MTU', { skip: skipWithoutNa
     t.diagnostic(`left after ${Math.round(leftMs)} ms, ended after ${Math.round(endedMs)} ms`)
   })
 
-  it('loses no member when all datagrams are dropped, and detects a killed process over TCP', {
-    skip: beyondGate,
-  }, async (t) => {
+  it('loses no member when all datagrams are dropped, and detects a killed process over TCP', async (t) => {
     const [all, others, [killed]] = [pick(0, 1, 2), pick(0, 1), pick(2)]
     assert.ok(killed)
     const deaths = await changesTo(all, 'dead')

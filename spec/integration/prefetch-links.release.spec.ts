@@ -12,7 +12,6 @@ import { eventually } from '../support/eventually.ts'
 import { installedSettings } from '../support/installed.ts'
 import { measure } from '../support/limits.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { beyondGate } from '../support/scope.ts'
 import { registry, wrongBlobs } from './containerd-lab.ts'
 import { waiting } from './keep-lab.ts'
 import {
@@ -34,7 +33,7 @@ const imageOf = (seed: string, bytes: number, count = 1) =>
 for (const hasZones of [true, false]) {
   const layout = hasZones ? 'between zones' : 'inside a zone'
   describe(`a prefetch over a slow link ${layout}`, {
-    skip: skipPrefetch || skipWithoutNamespaces() || (!hasZones && beyondGate),
+    skip: skipPrefetch || skipWithoutNamespaces(),
   }, () => {
     const undo = new AsyncDisposableStack()
     let network: NamespaceNetwork
@@ -102,18 +101,18 @@ for (const hasZones of [true, false]) {
       assert.ok(copies() < 1.4, `${copies()} copies`)
     }
 
-    it('serves both nodes and the kept copy', { skip: beyondGate }, async (t) => {
+    it('serves both nodes and the kept copy', async (t) => {
       await updateUntil(0)
       await assertOneCopy(t, site)
     })
 
-    it('passes each layer on while the later ones arrive', { skip: beyondGate }, async (t) => {
+    it('passes each layer on while the later ones arrive', async (t) => {
       await publish(4)
       await lab.runPod(0, pod(), true)
       await assertOneCopy(t, site)
     })
 
-    it("passes its unfinished layer to its own node's pull", { skip: beyondGate }, async (t) => {
+    it("passes its unfinished layer to its own node's pull", async (t) => {
       const { downloading, idle } = await updateUntil(0.6)
       await lab.runPod(downloading, pod())
       await assertOneCopy(t, [idle])
@@ -125,13 +124,13 @@ for (const hasZones of [true, false]) {
       await assertOneCopy(t, [downloading])
     })
 
-    it('passes its unfinished layer to two pulls that share a download', { skip: beyondGate }, async (t) => {
+    it('passes its unfinished layer to two pulls that share a download', async (t) => {
       const { downloading, idle } = await updateUntil(0.6)
       await Promise.all([lab.runPod(idle, pod()), lab.runPod(downloading, pod())])
       await assertOneCopy(t, [])
     })
 
-    it('waits for a pull that is bringing the layer', { skip: beyondGate }, async (t) => {
+    it('waits for a pull that is bringing the layer', async (t) => {
       await publish()
       const first = eventually(() => copies() > 0.1, closely).then(() => lab.runPod(0, pod(), true))
       await Promise.all([lab.runPod(1, pod()), first])

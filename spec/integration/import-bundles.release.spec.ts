@@ -10,7 +10,6 @@ import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { sleepingImage } from '../support/kube/images.ts'
 import { skipWithout } from '../support/requirements.ts'
-import { beyondGate } from '../support/scope.ts'
 import { skipLab } from './containerd-lab.ts'
 import { localId, name, nameOf, startImportLab } from './import-lab.ts'
 
@@ -24,10 +23,7 @@ const older = (await containerdReleases()).filter(({ series }) => series === '1.
 
 for (const release of [undefined, ...older])
   it(`import refuses a bundle's tag until it is released, and status reports a container of the old build, with containerd ${release?.series ?? 'at its newest'}`, {
-    skip:
-      (release && (beyondGate || release.skip)) ||
-      skipLab ||
-      skipWithout('runc', 'containerd-shim-runc-v2', 'ldd', 'sleep'),
+    skip: release?.skip || skipLab || skipWithout('runc', 'containerd-shim-runc-v2', 'ldd', 'sleep'),
   }, async (test) => {
     await using undo = new AsyncDisposableStack()
     const { lab, dir, kubectl, archive, succeed } = await startImportLab(undo, {

@@ -15,11 +15,11 @@ import {
 } from '../../lib/tools/cluster-installer/repair/repair.ts'
 import type { InstallerSession } from '../../lib/tools/cluster-installer/session.ts'
 import { ClusterTools } from '../../lib/tools/cluster-installer/tools.ts'
+import { containerdReleases } from '../support/containerd-release.ts'
 import { openCri } from '../support/cri/client.ts'
 import { eventually } from '../support/eventually.ts'
 import { installedSettings, managedHosts } from '../support/installed.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
-import { beyondGate, testedReleases } from '../support/scope.ts'
 import { holdersOf, type LabNode, registry, skipLab } from './containerd-lab.ts'
 import { fillTo, runBriefly, startKeepLab, waiting, waitKept } from './keep-lab.ts'
 import { tinyImage } from './retain-lab.ts'
@@ -113,7 +113,7 @@ const stored = async ({ containerd }: LabNode) => {
   return (await containerd.ctr('images', 'ls', '-q')) + (await containerd.ctr('content', 'ls', '-q'))
 }
 
-for (const release of skipLab ? [] : await testedReleases()) {
+for (const release of skipLab ? [] : await containerdReleases()) {
   describe(`a repair with containerd ${release.series}`, { skip: release.skip }, () => {
     const undo = new AsyncDisposableStack()
     const images = new Map<string, PlatformImage>()
@@ -230,7 +230,7 @@ for (const release of skipLab ? [] : await testedReleases()) {
       await call(one, 'repair-end', { id })
     })
 
-    it('opens no carrier while the registry is silent', { skip: beyondGate }, async () => {
+    it('opens no carrier while the registry is silent', async () => {
       {
         using _ = lab.upstream.freeze()
         const { id, progress } = await start(one, first)

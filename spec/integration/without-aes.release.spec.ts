@@ -17,7 +17,6 @@ import { runToEnd } from '../support/processes.ts'
 import { projectDir } from '../support/project.ts'
 import { realisticImage } from '../support/realistic-image.ts'
 import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { beyondGate } from '../support/scope.ts'
 import { withoutAes } from '../support/without-aes.ts'
 import { skipLab, waitHolders } from './containerd-lab.ts'
 
@@ -98,7 +97,7 @@ describe('nodes with and without AES instructions', { skip: !hasHardwareAes && '
   })
 
   it('reuse stored checksums after a rollback and an upgrade', {
-    skip: beyondGate || skipWithoutReleased(),
+    skip: skipWithoutReleased(),
   }, async () => {
     for (const [round, bin] of [await releasedBin(), weak.bin].entries()) {
       const blob = await shareBlob(weak, fast, `round-${round}`)

@@ -11,7 +11,6 @@ import { eventually } from '../support/eventually.ts'
 import { buildImage, type PlatformImage } from '../support/oci-image.ts'
 import { runOrFail, runToEnd } from '../support/processes.ts'
 import { programFiles } from '../support/program-files.ts'
-import { beyondGate } from '../support/scope.ts'
 import { digestOnDisk, madeUp, registry, waitHolders, wrongBlobs } from './containerd-lab.ts'
 import { type LazyLab, plainMirror, skipLazyLab, startLazyLab } from './lazy-lab.ts'
 
@@ -136,7 +135,7 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
     await readNextFile()
   })
 
-  it('keeps reading from a slow holder', { skip: beyondGate }, async () => {
+  it('keeps reading from a slow holder', async () => {
     await scene.network.setRate(0, '4mbit')
     await readNextFile()
     await scene.network.setRate(0, '10gbit')
@@ -156,12 +155,12 @@ describe('a running container whose layers SOCI mounts', { skip: await skipLazyL
     await Promise.all([readNextFile(), restart()])
   }
 
-  it('waits for its only holder to return', { skip: beyondGate }, async () => {
+  it('waits for its only holder to return', async () => {
     await scene.holder.starling.kill()
     await readUntilHolderReturns()
   })
 
-  it('also waits for a holder that is declared dead', { skip: beyondGate }, async () => {
+  it('also waits for a holder that is declared dead', async () => {
     await scene.holder.starling.kill()
     await waitState([scene.reader.starling], [scene.holder.starling], 'dead', waiting.timeoutMs)
     await readUntilHolderReturns()
