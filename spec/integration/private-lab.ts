@@ -11,6 +11,7 @@ import { parse, stringify } from 'yaml'
 import { trustFileNames } from '../../lib/base/config/trust-files.ts'
 import type { StatusView } from '../../lib/base/core/ops-view.ts'
 import type { ClusterNode } from '../support/cluster/node-process.ts'
+import { starvedMs } from '../support/cpu-time.ts'
 import { openCri, type PullSecret } from '../support/cri/client.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
@@ -194,10 +195,11 @@ export async function setPrivate(
   await writeFile(node.configFile, stringify({ ...config, ...others, private: setting }))
   assert.ok(node.pid !== undefined)
   process.kill(node.pid, 'SIGHUP')
-  await eventually(async () => {
+  const isApplied = async () => {
     const { private: current } = await node.ops<StatusView>('status')
     return isDeepStrictEqual(current?.mode ?? current?.images ?? [], setting)
-  })
+  }
+  await eventually(isApplied, { excludedMs: () => starvedMs(node.pid) })
 }
 
 /** A registry that responds with one error status to the matching paths, and with 200 to others. */
