@@ -36,7 +36,7 @@ describe("the start of the chart's pod", { skip: 'missing' in helm && helm.missi
       'host-cas, reads host, writes program, DAC_READ_SEARCH',
       'starling, reads program',
     ])
-    const cleanup = cleanupDaemonSet(agent) ?? assert.fail()
+    const cleanup = cleanupDaemonSet(agent)
     assert.deepEqual(accessOf(cleanup), ['program, writes program', 'task, reads program', 'done'])
     assert.equal(cleanup.spec.template.spec.initContainers?.[0]?.args, undefined)
   })

@@ -1,6 +1,5 @@
 // Lists the access that rendered objects grant, in the notation of docs/reference/security-review.md.
 
-import assert from 'node:assert/strict'
 import { parse } from 'yaml'
 import type { DaemonSetObject } from '../../lib/tools/cluster-installer/plan/objects.ts'
 import {
@@ -64,7 +63,7 @@ export function podsOf(objects: readonly RenderedObject[]): [name: string, spec:
         ? withPriority(withdrawalDaemonSet(agent), agent)
         : undefined,
     uninstall: cleanupDaemonSet(agent),
-    purge: ownCleanupDaemonSet(agent, footprintOf(agent) ?? assert.fail(), true),
+    purge: ownCleanupDaemonSet(agent, footprintOf(agent), true),
   }
   const names: Readonly<Record<string, string>> = { starling: 'agent', 'starling-keys': 'keys' }
   const ofChart = objects.flatMap(({ metadata, spec }): [string, PodSpec][] => {

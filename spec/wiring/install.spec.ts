@@ -51,7 +51,7 @@ describe('kubectl starling install', () => {
   it("keeps a release's values and the programs in its history, and deletes other programs", async (t) => {
     const values = { shareLatest: true, program: { digest: 'earlier' } }
     const objects = [objectOf('ConfigMap', 'starling-program-earlier-0', 'starling-program')]
-    const cluster = installed({ revisions: [{ version: '0.15.0', values }], objects })
+    const cluster = installed({ revisions: [{ version: '0.16.0', values }], objects })
     await run(t, cluster, 'install')
     assert.deepEqual([releaseOf(cluster)?.version, releaseOf(cluster)?.values.shareLatest], [version, true])
     assert.deepEqual(
@@ -65,8 +65,8 @@ describe('kubectl starling install', () => {
     )
   })
 
-  it('changes nothing while pods before 0.15.0 run, and upgrades them during a pause', async (t) => {
-    const cluster = installed({ revisions: [{ version: '0.14.0', values: {} }], countsTemporary: true })
+  it('changes nothing while pods before 0.16.0 run, and upgrades them during a pause', async (t) => {
+    const cluster = installed({ revisions: [{ version: '0.15.0', values: {} }], countsTemporary: true })
     const before = structuredClone(cluster.objects)
     assert.match(
       await run(t, cluster, 'install', 1),
@@ -80,7 +80,7 @@ describe('kubectl starling install', () => {
   })
 
   it('is not stopped by an old pod that remains on a dead node', async (t) => {
-    const cluster = installed({ revisions: [{ version: '0.14.0', values: {} }] })
+    const cluster = installed({ revisions: [{ version: '0.15.0', values: {} }] })
     const [pod] = JSON.parse(cluster.kubectl(['get', 'pods'])).items
     pause(cluster)
     cluster.objects.push({ ...pod, metadata: { ...pod.metadata, deletionTimestamp: '2027-01-01T00:00:00Z' } })
@@ -90,7 +90,7 @@ describe('kubectl starling install', () => {
 
   it('plans the new defaults for which the release has no value', async (t) => {
     const defaults = { private: '', resolveTags: '', hostCAs: false, keepUsed: { enabled: false } }
-    const cluster = installed({ revisions: [{ version: '0.15.0', values: { hostCAs: false }, defaults }] })
+    const cluster = installed({ revisions: [{ version: '0.16.0', values: { hostCAs: false }, defaults }] })
     const output = await run(t, cluster, 'install --set=resolveTags=false')
     const adopted = /^new defaults:(.*?)^\S/ms.exec(output)?.[1]?.match(/\S+: .*/g)
     assert.deepEqual(adopted, ['keepUsed.enabled: false → true', 'private: not set → "credentials"'])
@@ -133,7 +133,7 @@ describe('kubectl starling install', () => {
 
   it('names a removed setting before it changes anything, and deletes it with the option that it prints', async (t) => {
     const values = { config: { transfer: { mode: 'proxy', metered: true } } }
-    const cluster = installed({ revisions: [{ version: '0.15.0', values }], countsTemporary: true })
+    const cluster = installed({ revisions: [{ version: '0.16.0', values }], countsTemporary: true })
     const [, option] = /--set (\S+=null)/.exec(await run(t, cluster, 'install', 2)) ?? []
     assert.deepEqual(cluster.changes, [])
     await run(t, cluster, `install --set=${option}`)

@@ -36,13 +36,13 @@ changes(
   async (t) => {
     for (const paused of [false, true]) {
       const revisions = [
-        { version: '0.15.0', values: { shareLatest: true } },
+        { version: '0.16.0', values: { shareLatest: true } },
         { version: '99.0.0', values: { paused } },
       ]
       const cluster = installed({ revisions })
       assert.match(await run(t, cluster, 'rollback'), /shareLatest/)
       const { version: restored, values, description } = releaseOf(cluster) ?? {}
-      assert.deepEqual([restored, values?.shareLatest, description], ['0.15.0', true, 'Rollback to 1'])
+      assert.deepEqual([restored, values?.shareLatest, description], ['0.16.0', true, 'Rollback to 1'])
       assert.deepEqual(cluster.names('Pod'), paused ? [] : agents)
     }
   },
@@ -51,18 +51,18 @@ changes(
 describe('kubectl starling rollback', () => {
   it('selects a version with --to, and fails if its pods crash', async (t) => {
     const cluster = installed({
-      revisions: ['0.15.0', '0.16.0', '99.0.0'].map((one) => ({ version: one, values: {} })),
+      revisions: ['0.16.0', '0.17.0', '99.0.0'].map((one) => ({ version: one, values: {} })),
     })
     cluster.crashing.set('starling-a', 'always')
-    await run(t, cluster, 'rollback --to=0.15.0', 1)
-    assert.equal(releaseOf(cluster)?.version, '0.15.0')
+    await run(t, cluster, 'rollback --to=0.16.0', 1)
+    assert.equal(releaseOf(cluster)?.version, '0.16.0')
   })
 
-  it('refuses a version before 0.15.0, also during a pause', async (t) => {
-    const cluster = installed({ revisions: ['0.14.0', version].map((one) => ({ version: one, values: {} })) })
+  it('refuses a version before 0.16.0, also during a pause', async (t) => {
+    const cluster = installed({ revisions: ['0.15.0', version].map((one) => ({ version: one, values: {} })) })
     pause(cluster)
-    for (const command of ['rollback', 'rollback --to=0.14.0'])
-      assert.match(await run(t, cluster, command, 1), /0\.14\.0.*0\.15\.0/)
+    for (const command of ['rollback', 'rollback --to=0.15.0'])
+      assert.match(await run(t, cluster, command, 1), /0\.15\.0.*0\.16\.0/)
     assert.equal(cluster.helm.history().length, 2)
   })
 
@@ -70,7 +70,7 @@ describe('kubectl starling rollback', () => {
     const planFor = (values: Record<string, unknown>) => {
       const defaults = { private: '', resolveTags: '', keepUsed: { enabled: true } }
       const revisions = [
-        { version: '0.15.0', values, defaults },
+        { version: '0.16.0', values, defaults },
         { version: '99.0.0', values: { private: 'credentials', resolveTags: 'current' }, defaults },
       ]
       return run(t, installed({ revisions }), 'rollback --dry-run')

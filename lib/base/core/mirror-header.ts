@@ -4,9 +4,6 @@ export const mirrorOnlyHeader = 'starling-mirror'
 /** An alias of `/v2` for the entry in hosts.toml that containerd reaches only after it has failed at the registry. */
 export const secondEntryPath = '/after'
 
-/** An alias of `/v2` in the files that releases up to 0.14.0 wrote for `resolveTags: fresh`. Containerd uses it until they are rewritten. */
-export const formerEntryPath = '/last'
-
 /** A request header from hosts.toml. It marks a client whose file has that second entry. */
 export const secondEntryHeader = 'starling-second-entry'
 

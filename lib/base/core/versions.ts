@@ -1,5 +1,5 @@
 /** The oldest version of Starling that can share a cluster with this one. */
-export const oldestPeerVersion = '0.15.0'
+export const oldestPeerVersion = '0.16.0'
 
 /** Compares semantic versions. A pre-release precedes its release. */
 export function isOlder(version: string, other: string): boolean {

@@ -39,16 +39,13 @@ export interface EvidenceReport {
   readonly isRegistryLimited?: boolean
 }
 
-/** The most queries in one request of 0.15.0. */
-const maxBatch = 256
-const maxQuerySizeBytes = 2_048
 const maxReportSizeBytes = 512
 const readTimeoutMs = 2_000
 /** The peer queries the registry first. */
 const recheckTimeoutMs = 4_500
 
-/** Only 0.15.0 sends `further`, which repeats with one complete query each. */
-const queryField = { registry: 1, repository: 2, digest: 3, reference: 4, purpose: 5, further: 6 } as const
+/** The number 6 is reserved. */
+const queryField = { registry: 1, repository: 2, digest: 3, reference: 4, purpose: 5 } as const
 /** The numbers 2, 6, 14 and 18 are reserved. */
 const reportField = {
   wasReached: 1,
@@ -79,20 +76,6 @@ export function encodeQuery(query: EvidenceQuery): Uint8Array {
     .string(queryField.reference, reference)
     .uint(queryField.purpose, purposes.indexOf(purpose))
     .finishVersioned()
-}
-
-/**
- * Returns the first query and the further ones, each of which needs a response frame in the same order. A node of 0.15.0 would repeat
- * the skipped ones concurrently, and exceed a peer's limit on requests.
- * @throws StarlingError WIRE_MALFORMED
- */
-export function decodeQueries(frame: Uint8Array): EvidenceQuery[] {
-  const queries = [decodeQuery(frame)]
-  readVersioned(frame, (field) => {
-    if (field.number === queryField.further && queries.length < maxBatch)
-      queries.push(decodeQuery(field.bytes(maxQuerySizeBytes)))
-  })
-  return queries
 }
 
 /** @throws StarlingError WIRE_MALFORMED */

@@ -26,7 +26,7 @@ import { Endpoints, type EndpointsOptions } from './endpoints.ts'
 import { Evidence } from './evidence.ts'
 import { type GrantFacts, Grants } from './grants.ts'
 import { HeldImages, stepIntervalMs } from './held-images.ts'
-import { askPeer, decodeQueries, encodeReport } from './messages.ts'
+import { askPeer, decodeQuery, encodeReport } from './messages.ts'
 import { OpenImages, type OpenImagesOptions } from './open-images.ts'
 import { checkPull } from './pull-checks.ts'
 import { RequestAccess, type RequestAccessOptions } from './request-access.ts'
@@ -205,12 +205,10 @@ export function createImageAccess(given: ImageAccessOptions): ImageAccessService
     async start() {
       await Promise.all([evidence.load(), withdrawals.load()])
       options.rpc.handle(rpcProtocols.reached, async function* (_, frame) {
-        const reports = decodeQueries(frame).map((query) => {
-          // A recheck puts these names into a URL.
-          const isValid = isRepository(query.repository) && isMirrored(options.mirrors(), query.registry)
-          return images.report(isValid ? query : { ...query, purpose: 'read' })
-        })
-        yield* (await Promise.all(reports)).map(encodeReport)
+        const query = decodeQuery(frame)
+        // A recheck puts these names into a URL.
+        const isValid = isRepository(query.repository) && isMirrored(options.mirrors(), query.registry)
+        yield encodeReport(await images.report(isValid ? query : { ...query, purpose: 'read' }))
       })
       timer = setInterval(probeListed, listedProbeIntervalMs).unref()
       void probeListed()

@@ -8,7 +8,7 @@ import { StateFile } from '../../base/system/state-file.ts'
 export const maxNotes = 8_192
 
 export interface OwnNote extends TagName, TagNote {
-  /** The tag for `served`, and otherwise the image's key in the store. After a rollback, 0.15.0 rejects the file without it. */
+  /** The tag for `served`, and otherwise the image's key in the store. After a rollback, 0.16.0 rejects the file without it. */
   readonly key: string
   /** Announced as a note of the kind `public`. */
   readonly isPublic?: boolean | undefined

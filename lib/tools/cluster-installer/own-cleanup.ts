@@ -100,6 +100,5 @@ async function findInstallation(
     skippedNodes: [...(draft.values.skippedNodes ?? []), ...differing],
   }
   const { agent } = await renderRelease(session.tools, undefined, placed)
-  // This version's chart names its paths.
-  return { daemonSet: agent, footprint: footprintOf(agent, values) as Footprint }
+  return { daemonSet: agent, footprint: footprintOf(agent, values) }
 }

@@ -104,9 +104,8 @@ export async function uninstallFromCluster(
   if (needsOwnCleanup) await requireOnlyInstallation(tools, agent?.metadata.name, purges)
 
   // The cleanup is stored before the release disappears, so that an interrupted run can continue.
-  const ofRelease = agent && cleanupDaemonSet(agent, release?.values)
   if (own !== undefined) await own.store()
-  else if (ofRelease !== undefined) await startTask(tools, ofRelease, agent)
+  else if (agent !== undefined) await startTask(tools, cleanupDaemonSet(agent, release?.values), agent)
   if (release !== undefined) {
     // A release of 0.16.0 has a hook, which would run beside the stored cleanup.
     if (isHelm) await tools.uninterruptible().helm(['uninstall', release.name, '--no-hooks'])

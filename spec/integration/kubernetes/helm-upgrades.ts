@@ -114,12 +114,12 @@ export function helmUpgradeTests(getCluster: () => KubeCluster): void {
         assert.deepEqual((await file('registries.yaml')).mirrors, { 'a.test': {} })
       })
 
-      it('refuses a release before 0.15.0 until it is paused, and its keys are protected', async (test) => {
+      it('refuses a release before 0.16.0 until it is paused, and its keys are protected', async (test) => {
         const { dir, control } = getCluster()
         const { kubectl, installOld, upgrade, keys, namespace } = open(test, 'paused')
         await installOld()
         const first = await eventually(keys, waiting)
-        await assert.rejects(upgrade(), /0\.14\.0 is running.*kubectl-starling pause/)
+        await assert.rejects(upgrade(), /0\.14\.0 is running.*kubectl starling pause/)
 
         const env = { PATH: process.env.PATH, HOME: dir, KUBECONFIG: control.kubeconfig }
         const plugin = join(projectDir, 'bin/kubectl-starling')

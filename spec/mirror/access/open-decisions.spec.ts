@@ -4,7 +4,6 @@ import { hostId } from '../../../lib/adapters/upstream/host-response.ts'
 import type { OutageCheck } from '../../../lib/adapters/upstream/outage-check.ts'
 import type { ImageProbe } from '../../../lib/adapters/upstream/registry-client.ts'
 import type { PeerRpc } from '../../../lib/base/core/messaging.ts'
-import { FieldWriter } from '../../../lib/base/core/wire.ts'
 import { basisOf } from '../../../lib/mirror/access/basis.ts'
 import { Endpoints } from '../../../lib/mirror/access/endpoints.ts'
 import { decodeReport, type EvidenceReport, encodeQuery } from '../../../lib/mirror/access/messages.ts'
@@ -99,17 +98,6 @@ it('a peer makes a node request only valid names of mirrored registries, which t
   const unheld = manifestOf({ ...image, digest: fakeDigest('unheld') })
   const changes = [{}, { repository: '../admin' }, { registry: 'b.io' }, unheld]
   assert.deepEqual(await Array.fromAsync(changes, isRequested), [true, false, false, false])
-
-  const known = encodeQuery({ ...manifest, purpose: 'recheck' })
-  const unknown = encodeQuery({ ...unheld, purpose: 'recheck' })
-  const batch = new FieldWriter().string(1, 'b.io').bytes(6, known).bytes(6, unknown).finishVersioned()
-  const respond = handle.mock.calls[0]?.arguments[1] ?? assert.fail()
-  const reports = await Array.fromAsync(respond(fakeMember('peer').record.peerId, batch), decodeReport)
-  assert.deepEqual(
-    reports.map(({ isRegistryUp, isRegistryDown }) => isRegistryUp || isRegistryDown),
-    [false, true, false],
-    'each query in a batch of 0.15.0 gets its report',
-  )
 })
 
 for (const [title, isForOtherNode, kinds] of [

@@ -31,12 +31,12 @@ function agentWith(selector = {}, image = 'node'): DaemonSetObject {
   const spec = {
     nodeSelector: { ...pool, ...selector },
     containers: [{ name: 'starling', image }],
-    volumes: [{ name: 'certs', hostPath: { path: '/certs.d' } }],
+    volumes: [{ name: 'data', hostPath: { path: '/data' } }],
   } as const
   return {
     apiVersion: 'apps/v1',
     kind: 'DaemonSet',
-    metadata: { name: 'starling', managedFields },
+    metadata: { name: 'starling', annotations: { 'starling/pin-socket': '/run/socket' }, managedFields },
     spec: { template: { metadata: {}, spec } },
   }
 }

@@ -206,11 +206,11 @@ describe('a confirmation', () => {
 
 describe('starling install', () => {
   it('refuses to upgrade a running node that cannot share a cluster with this version', async (t) => {
-    t.mock.property(hostFacts, 'version', '0.14.0')
+    t.mock.property(hostFacts, 'version', '0.15.0')
     for (const options of [[], ['--dry-run']]) {
       const outcome = await host.installServer(t, ...options)
       assertUnchanged(outcome, 2)
-      assert.match(outcome.output, /0\.14\.0.*stop starling" on all nodes/)
+      assert.match(outcome.output, /0\.15\.0.*stop starling" on all nodes/)
     }
   })
 

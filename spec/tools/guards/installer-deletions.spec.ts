@@ -57,7 +57,7 @@ it('without a Helm release, uninstall deletes only a DaemonSet that comes from a
   for (const isFromDirectory of [true, false]) {
     const metadata = {
       ...agent.metadata,
-      annotations: { 'starling/from-directory': String(isFromDirectory) },
+      annotations: { ...agent.metadata.annotations, 'starling/from-directory': String(isFromDirectory) },
     }
     const objects = [namespace, { ...agent, metadata }]
     const { code, changes, output } = await onCluster('uninstall', { objects })(t, '--yes')

@@ -43,6 +43,14 @@ function setReady({ objects }: FakeKubernetes, node: string, status: 'True' | 'U
   Object(found).status = { ...Object(found).status, conditions: [{ type: 'Ready', status }] }
 }
 
+it('no uninstallation guesses the paths of a DaemonSet that does not name them', async (t) => {
+  const cluster = installed()
+  Object(cluster.objects.find(({ kind }) => kind === 'DaemonSet')).metadata.annotations = {}
+  for (const command of ['uninstall', purge])
+    assert.match(await run(t, cluster, command, 1), /lacks the annotation starling\/pin-socket/)
+  assert.deepEqual(cluster.changes, [])
+})
+
 describe('a purge', () => {
   it('leaves nothing of an installation, and cleans the nodes after their agents have stopped', async (t) => {
     const cluster = empty()

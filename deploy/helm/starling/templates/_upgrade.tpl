@@ -53,7 +53,7 @@ a stalled rollout can have left some behind. A pod that is being deleted does no
 {{- define "starling.checkUpgrade" -}}
 {{- if .Release.IsUpgrade }}
 {{- $namespace := include "starling.namespace" . }}
-{{- $tooOld := `^0\.([0-9]|1[0-4])\.` }}
+{{- $tooOld := `^0\.([0-9]|1[0-5])\.` }}
 {{- $agent := lookup "apps/v1" "DaemonSet" $namespace (include "starling.name" .) }}
 {{- /* The charts before 0.3.0 rendered this Secret, so Helm deletes it in the upgrade unless it has the annotation. */}}
 {{- if not (dig "metadata" "annotations" "starling/keys-outside-release" "" $agent) }}
@@ -67,7 +67,7 @@ a stalled rollout can have left some behind. A pod that is being deleted does no
 {{- $labels := .metadata.labels | default dict }}
 {{- $version := get $labels "app.kubernetes.io/version" }}
 {{- if and (eq (get $labels "app.kubernetes.io/name") "starling") (eq (get $labels "app.kubernetes.io/instance") $.Release.Name) (regexMatch $tooOld $version) (not .metadata.deletionTimestamp) }}
-{{- fail (printf "Starling %s is running, and versions before 0.15.0 must be stopped for an upgrade. In a clone of the new version, run bin/kubectl-starling pause -n %s, repeat this upgrade, and then run bin/kubectl-starling resume -n %s" $version $namespace $namespace) }}
+{{- fail (printf "Starling %s is running, and versions before 0.16.0 must be stopped for an upgrade. With the plugin of the new version, run kubectl starling pause -n %s, repeat this upgrade, and then run kubectl starling resume -n %s" $version $namespace $namespace) }}
 {{- end }}
 {{- end }}
 {{- end }}

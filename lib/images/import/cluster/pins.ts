@@ -124,9 +124,7 @@ function pinNames({ name, digest, via }: Build): string[] {
 export function pinsOf(build: Build, target: ImageTarget): NewImage[] {
   const { revision, digest: _, ...terms } = build
   const record: ImportRecord = { ...terms, importedMs: revision }
-  // After a rollback, 0.15.0 rejects a record without these lists.
-  const text = JSON.stringify({ ...record, holders: [], missed: [] })
-  const labels = { ...pinnedLabels(pluginSource), [imageLabels.importRecord]: text }
+  const labels = { ...pinnedLabels(pluginSource), [imageLabels.importRecord]: JSON.stringify(record) }
   return pinNames(build)
     .reverse()
     .map((name) => ({ name, target, labels }))

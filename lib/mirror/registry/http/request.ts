@@ -4,7 +4,6 @@ import { type ClientKind, type ClientRole, clientKind } from '../../../base/core
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import type { ContentRequest, MirrorEntry } from '../../../base/core/lookup.ts'
 import {
-  formerEntryPath,
   fromStarlingHeader,
   registryHeader,
   secondEntryHeader,
@@ -97,8 +96,8 @@ export function parseRequest(
   const target = url.replace(/^https?:\/\/[^/?#]*/i, '')
   const mark = target.indexOf('?')
   const asked = (mark === -1 ? target : target.slice(0, mark)).replace(/%3a/gi, ':')
-  const alias = [formerEntryPath, secondEntryPath].find((root) => asked.startsWith(`${root}/`))
-  const path = alias === undefined ? asked : `/v2${asked.slice(alias.length)}`
+  const isSecondEntry = asked.startsWith(`${secondEntryPath}/`)
+  const path = isSecondEntry ? `/v2${asked.slice(secondEntryPath.length)}` : asked
   const query = new URLSearchParams(mark === -1 ? '' : target.slice(mark + 1))
   if (path !== '/v2' && !path.startsWith('/v2/')) {
     return failure(
@@ -125,7 +124,7 @@ export function parseRequest(
   const route = parseRoute(path, query)
   if ('failure' in route) return route
   const from = clientKind(role, isAnonymous)
-  const entry = alias === secondEntryPath ? 'second' : secondEntryHeader in headers && 'first'
+  const entry = isSecondEntry ? 'second' : secondEntryHeader in headers && 'first'
   const head = method === 'HEAD'
   const platform = parsePlatform(String(headers[platformHeader] ?? ''))
   return {

@@ -136,11 +136,6 @@ function containerProblem({ image, state, lastState }: KubeContainerStatus): Ins
   if (ended === undefined || ended.exitCode === 0) return undefined
   if (ended.exitCode === killedExitCode)
     return { code: 'POD_FAILED', detail: `the container was killed (${ended.reason})` }
-  if (ended.message?.includes("unknown command 'installer'"))
-    return {
-      code: 'IMAGE_VERSION',
-      detail: `${image} contains an older Starling; pass --image with this version`,
-    }
   return { code: 'POD_FAILED', detail: lastLine(ended.message ?? ended.reason).replace(/^starling: /, '') }
 }
 

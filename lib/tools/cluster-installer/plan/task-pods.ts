@@ -1,6 +1,8 @@
 // Temporary DaemonSets that run one command wherever Starling runs. They derive from the chart's DaemonSet, so that they use its
 // image, placement and security context.
 
+import { advice } from '../../../base/core/advice.ts'
+import { StarlingError } from '../../../base/core/errors.ts'
 import type { InspectionRequest } from './facts.ts'
 import { type DaemonSetObject, type Named, nameLabel } from './objects.ts'
 import { pausedLabel, withoutPauseLabel } from './paused.ts'
@@ -77,14 +79,19 @@ const cleanupMounts = {
 }
 export type CleanupMounts = typeof cleanupMounts
 
-/** Undefined for a DaemonSet that does not name its paths, as before 0.14.0. */
-export function footprintOf(agent: DaemonSetObject, values: ChartValues = {}): Footprint | undefined {
+/** @throws StarlingError INSTALL_FAILED if the DaemonSet does not name its paths */
+export function footprintOf(agent: DaemonSetObject, values: ChartValues = {}): Footprint {
   const [socket, dataDir] = [agent.metadata.annotations?.[socketKey], hostPathOf(agent, 'data')]
-  if (socket === undefined || dataDir === undefined) return undefined
+  if (socket === undefined || dataDir === undefined)
+    throw new StarlingError(
+      'INSTALL_FAILED',
+      `the DaemonSet ${agent.metadata.name} lacks the annotation ${socketKey} or the volume data; nothing was changed`,
+      { hint: `use the plugin of the installed version, or first upgrade with ${advice.plugin('install')}` },
+    )
   return { certsDir: hostPathOf(agent, 'certs'), socket, dataDir, operatorSecret: operatorSecretOf(values) }
 }
 
-/** Undefined for the cleanup of a pause, or of an earlier version. */
+/** Undefined for the cleanup of a pause. */
 export function storedFootprint({ metadata }: DaemonSetObject): NodeCleanup | undefined {
   const text = metadata.annotations?.[footprintKey]
   return text === undefined ? undefined : JSON.parse(text)
@@ -93,24 +100,21 @@ export function storedFootprint({ metadata }: DaemonSetObject): NodeCleanup | un
 export const isPurge = (cleanup: DaemonSetObject): boolean => storedFootprint(cleanup)?.purges === true
 
 /**
- * Restores hosts.toml, and unpins the images of the agents' pods, with the agents' own program. Undefined if they do neither.
+ * Restores hosts.toml, and unpins the images of the agents' pods, with the agents' own program.
  * @param values the release's
+ * @throws the errors of `footprintOf`
  */
-export function cleanupDaemonSet(agent: DaemonSetObject, values?: ChartValues): DaemonSetObject | undefined {
-  const certsDir = hostPathOf(agent, 'certs')
-  const socket = agent.metadata.annotations?.[socketKey]
-  if (certsDir === undefined && socket === undefined) return undefined
+export function cleanupDaemonSet(agent: DaemonSetObject, values?: ChartValues): DaemonSetObject {
+  const record = { ...footprintOf(agent, values), purges: false }
+  const { certsDir, socket } = record
   const socketDir = hostPathOf(agent, 'socket') ?? ''
-  const footprint = footprintOf(agent, values)
-  return pausedCleanup(agent, footprint && { ...footprint, purges: false }, {
+  return pausedCleanup(agent, record, {
     // Without the mount, the directory is absent and nothing is restored.
     args: ['cleanup', '--certs-d', certsDir ?? '/etc/containerd/certs.d'],
-    env: socket === undefined ? [] : [{ name: 'STARLING_PIN_SOCKET', value: socket }],
+    env: [{ name: 'STARLING_PIN_SOCKET', value: socket }],
     mounts: [
       ...certsMounts(certsDir),
-      ...(socket === undefined
-        ? []
-        : [{ name: 'socket', path: socketDir, mountPath: socketDir, readOnly: true }]),
+      { name: 'socket', path: socketDir, mountPath: socketDir, readOnly: true },
     ],
   })
 }
@@ -144,12 +148,12 @@ const certsMounts = (path: string | undefined) =>
 /** A cleanup starts paused, because it must run after the agents have stopped. */
 function pausedCleanup(
   agent: DaemonSetObject,
-  record: NodeCleanup | undefined,
+  record: NodeCleanup,
   task: Omit<Task, 'name' | 'nodeSelector'>,
 ): DaemonSetObject {
   const nodeSelector = { ...withoutPauseLabel(agent.spec.template.spec.nodeSelector), [pausedLabel]: 'true' }
   const cleanup = taskDaemonSet(agent, { ...task, name: cleanupName, nodeSelector })
-  const annotations = record === undefined ? {} : { [footprintKey]: JSON.stringify(record) }
+  const annotations = { [footprintKey]: JSON.stringify(record) }
   return { ...cleanup, metadata: { ...cleanup.metadata, annotations } }
 }
 

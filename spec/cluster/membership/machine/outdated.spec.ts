@@ -24,8 +24,8 @@ function scene(...versions: string[]) {
   }
 }
 
-test('admits only the versions from 0.15.0', () => {
-  const versions = ['0.1.0', '0.2.0', '0.14.9', '0.15.0', '0.16.0-rc.1', '0.100.0', '1.0.0']
+test('admits only the versions from 0.16.0', () => {
+  const versions = ['0.1.0', '0.2.0', '0.15.9', '0.16.0', '0.17.0-rc.1', '0.100.0', '1.0.0']
   const admitted = versions.filter((version) => {
     const { announce, state, outdated } = scene(version)
     announce(0)
@@ -36,7 +36,7 @@ test('admits only the versions from 0.15.0', () => {
 })
 
 test('neither responds to an outdated node nor believes it, and fetches its record once', () => {
-  const { bench, records, announce } = scene('0.14.0')
+  const { bench, records, announce } = scene('0.15.0')
   const [old, member] = [records[0]!, bench.members[0]!]
   announce(0)
   const deaths = [bench.update(member, 'dead', 1), bench.update(bench.own, 'dead', 1)]
@@ -51,37 +51,37 @@ test('neither responds to an outdated node nor believes it, and fetches its reco
 })
 
 test('admits the same node after its upgrade, although peers still relay the old record', () => {
-  const { announce, state, outdated } = scene('0.14.0', '0.15.0')
+  const { announce, state, outdated } = scene('0.15.0', '0.16.0')
   for (const index of [0, 1, 0]) announce(index)
   assert.deepEqual([state(), outdated()], ['alive', []])
 })
 
 test('removes a downgraded member until it is upgraded again', () => {
-  const { announce, state, outdated } = scene('0.15.0', '0.14.0', '0.15.0')
+  const { announce, state, outdated } = scene('0.16.0', '0.15.0', '0.16.0')
   announce(0)
   announce(1, 3)
   announce(0, 2)
-  assert.deepEqual([state(), outdated()], ['left', ['0.14.0']])
+  assert.deepEqual([state(), outdated()], ['left', ['0.15.0']])
   announce(2, 4)
   assert.deepEqual([state(), outdated()], ['alive', []])
 })
 
 test('does not admit an outdated node by a record from before its downgrade', () => {
-  const { announce, state, outdated } = scene('0.15.0', '0.14.0')
+  const { announce, state, outdated } = scene('0.16.0', '0.15.0')
   announce(1)
   announce(0)
-  assert.deepEqual([state(), outdated()], [undefined, ['0.14.0']])
+  assert.deepEqual([state(), outdated()], [undefined, ['0.15.0']])
 })
 
 test('forgets an outdated node when a member reports its death', () => {
-  const { bench, records, announce, outdated } = scene('0.14.0')
+  const { bench, records, announce, outdated } = scene('0.15.0')
   announce(0)
   bench.send(bench.members[0]!, [bench.update(records[0]!, 'dead', 1)])
   assert.deepEqual(outdated(), [])
 })
 
 test('forgets an outdated node five minutes after its last message', () => {
-  const { bench, records, announce, outdated } = scene('0.14.0')
+  const { bench, records, announce, outdated } = scene('0.15.0')
   let [round] = timers(bench.step({ type: 'start' }), 'round')
   const runUntil = (endMs: number) => {
     while (round!.atMs < endMs)
@@ -91,7 +91,7 @@ test('forgets an outdated node five minutes after its last message', () => {
   runUntil(200_000)
   bench.send(records[0]!, [], { nowMs: 200_000 })
   runUntil(490_000)
-  assert.deepEqual(outdated(), ['0.14.0'])
+  assert.deepEqual(outdated(), ['0.15.0'])
   runUntil(570_000)
   assert.deepEqual(outdated(), [])
 })

@@ -17,7 +17,7 @@ const routes: readonly (readonly [string, RegistryRequest['route']])[] = [
   ['/v2/', { kind: 'base' }],
   ['/v2', { kind: 'base' }],
   ['/v2/alpine/manifests/3.20', { kind: 'manifest', name: 'alpine', tag: '3.20' }],
-  ['/last/alpine/manifests/3.20?ns=docker.io', { kind: 'manifest', name: 'alpine', tag: '3.20' }],
+  ['/after/alpine/manifests/3.20?ns=docker.io', { kind: 'manifest', name: 'alpine', tag: '3.20' }],
   [`/v2/library/alpine/manifests/${digest}`, { kind: 'manifest', name: 'library/alpine', digest } as never],
   [`/v2/a/b/c/d/blobs/${digest}`, { kind: 'blob', name: 'a/b/c/d', digest } as never],
   [`/v2/a/blobs/sha256%3a${'a'.repeat(64)}`, { kind: 'blob', name: 'a', digest } as never],
