@@ -1,4 +1,4 @@
-# Both base images must provide Node.js 26 or later as `node`. The build image also needs npm and a shell.
+# Both base images must provide Node.js 26.1 or later as `node`. The build image also needs npm and a shell.
 ARG BUILD_IMAGE=docker.io/library/node:26-bookworm-slim
 ARG RUNTIME_IMAGE=docker.io/library/node:26-bookworm-slim
 # Docker's classic builder does not set BUILDPLATFORM, and takes this as its own platform.

@@ -1,7 +1,8 @@
 #!/usr/bin/env -S MALLOC_ARENA_MAX=2 MALLOC_TRIM_THRESHOLD_=131072 node --max-semi-space-size=2
 // A systemd unit or an image starts this file without bin/starling. An older Node.js would fail only in the middle of a pull.
-if (Number.parseInt(process.versions.node, 10) < 26) {
-  process.stderr.write(`starling: Node.js 26 or later is required, but this is ${process.versions.node}\n`)
+const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
+if ((major - 26 || minor - 1) < 0) {
+  process.stderr.write(`starling: Node.js 26.1 or later is required, but this is ${process.versions.node}\n`)
   process.exit(1)
 }
 const argv = process.argv.slice(2)

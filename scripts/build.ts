@@ -126,9 +126,11 @@ function entryOf({ output }: RolldownOutput): string {
   )
   const { engines } = readPackageFile()
   const oldest = engines.node.replace('>=', '')
+  const [major, minor = 0] = oldest.split('.')
   return `import { createRequire } from 'node:module'
 const { node } = process.versions
-if (Number.parseInt(node) < ${oldest}) throw new Error(\`starling needs Node.js ${oldest} or later, and this is \${node}\`)
+const [major, minor] = node.split('.')
+if ((major - ${major} || minor - ${minor}) < 0) throw new Error(\`starling needs Node.js ${oldest} or later, and this is \${node}\`)
 export const { ${names.join(', ')} } = createRequire(import.meta.url)('./${basename(apiFile)}.js')
 `
 }

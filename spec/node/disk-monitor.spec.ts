@@ -33,7 +33,7 @@ function start(t: TestContext) {
     snapshots: undefined as DiskSpace | undefined,
   }
   const { mock } = t.mock.method(fs, 'statfs', async () => ({
-    bsize: 1e9,
+    frsize: 1e9,
     blocks: 100,
     bavail: node.freePercent,
     files: 0,

@@ -104,23 +104,23 @@ describe('the packed package', () => {
     await rm(join(installed, node), { recursive: true })
     assert.match(
       (await version()).stderr,
-      /^starling: Node\.js 26 or later is required, but node was not found/,
+      /^starling: Node\.js 26\.1 or later is required, but node was not found/,
     )
     await writeFile(join(machine, 'node'), '#!/bin/sh\necho v25.9.0\n', { mode: 0o755 })
     assert.match(
       (await version()).stderr,
-      /^starling: Node\.js 26 or later is required, but this is 25\.9\.0/,
+      /^starling: Node\.js 26\.1 or later is required, but this is 25\.9\.0/,
     )
   })
 
   it('rejects an old Node.js, and has the same exports for import and require', async () => {
     const run = (...args: string[]) => runToEnd(process.execPath, args, { cwd: installed })
-    const old = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '25.9.0' })"
+    const old = "data:text/javascript,Object.defineProperty(process.versions, 'node', { value: '26.0.0' })"
     const refused = await run('--import', old, '--eval', "import 'starling'")
-    assert.match(refused.stderr, /^Error: starling needs Node\.js 26 or later, and this is 25\.9\.0$/m)
+    assert.match(refused.stderr, /^Error: starling needs Node\.js 26\.1 or later, and this is 26\.0\.0$/m)
     assert.partialDeepStrictEqual(await run('--import', old, bin, 'version'), {
       code: 1,
-      stderr: 'starling: Node.js 26 or later is required, but this is 25.9.0\n',
+      stderr: 'starling: Node.js 26.1 or later is required, but this is 26.0.0\n',
     })
     const same = "import * as api from 'starling'; import { createRequire } from 'node:module'"
     const names =

@@ -56,7 +56,7 @@ async function assertPulls(commands: readonly (readonly [string, ...string[]])[]
 it('a node on the oldest supported Node.js and one on the current version pull from each other', {
   skip,
 }, async () => {
-  await assertPulls([[await fetchNode(process.arch, '26.0.0')], [process.execPath]])
+  await assertPulls([[await fetchNode(process.arch, '26.1.0')], [process.execPath]])
 })
 
 const skipEmulation = skipWithout(

@@ -14,8 +14,8 @@ export async function createUnlinkedFile(
   limits = diskLimits(),
 ): Promise<FileHandle | undefined> {
   await mkdir(directory, { recursive: true, mode: 0o700 })
-  // Blocks are counted in `frsize`, which older versions of Node.js do not report.
-  const { bavail, blocks, bsize, frsize = bsize } = await statfs(directory)
+  // Blocks are counted in `frsize`. `bsize` is only the preferred size of a transfer.
+  const { bavail, blocks, frsize } = await statfs(directory)
   const disk = { freeBytes: bavail * frsize, sizeBytes: blocks * frsize }
   if (spareBytes(disk, limits.spool) < neededBytes) return undefined
   const path = join(directory, `copy.${randomUUID()}`)

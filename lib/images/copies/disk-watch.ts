@@ -37,7 +37,7 @@ export async function diskSpaceOf(watched: WatchedDisk): Promise<DiskSpace | und
     // Containerd creates its content directory with the first blob, so a new node has only the parent.
     const isPending = watched.disk === 'content' && (await isNotCreatedYet(watched.path))
     const path = isPending ? dirname(watched.path) : watched.path
-    const { bavail, blocks, bsize, frsize = bsize, files, ffree } = await statfs(path)
+    const { bavail, blocks, frsize, files, ffree } = await statfs(path)
     const { dev: device } = await stat(path)
     const freeFiles = files === 0 ? undefined : ffree
     const inodes = files > 0 && { freeInodeShare: ffree / files }

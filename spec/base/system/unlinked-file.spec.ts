@@ -9,9 +9,8 @@ import { tempFolder } from '../../support/temp-folder.ts'
 const gib = 2 ** 30
 
 for (const [name, sizes, neededGib, isCreated, evictionPercent] of [
-  ['spares 3 GiB if the kubelet evicts at 95%', { bsize: 4096 }, 3, true, 95],
+  ['spares 3 GiB if the kubelet evicts at 95%', { bsize: 4096, frsize: 4096 }, 3, true, 95],
   ['spares 1 GiB', { bsize: 4096, frsize: 4096 }, 1, true],
-  ['spares 1 GiB if Node.js reports no fragment size', { bsize: 4096 }, 1, true],
   ["is not filled to the kubelet's eviction threshold", { bsize: 4096, frsize: 4096 }, 3, false],
   ['is not overestimated if it prefers large transfers', { bsize: 2 ** 20, frsize: 4096 }, 3, false],
 ] as const) {

@@ -62,7 +62,7 @@ async function start(t: TestContext, evictionPercent = 85) {
 for (const evictionPercent of [85, 70])
   it(`prefetches are released five points below an evictionPercent of ${evictionPercent}`, async (t) => {
     const { service, connected } = await start(t, evictionPercent)
-    const disk = { blocks: 100, bsize: 2 ** 30, bavail: 0 }
+    const disk = { blocks: 100, frsize: 2 ** 30, bavail: 0 }
     t.mock.method(fs, 'statfs', async () => disk)
     syncBuiltinESMExports()
     for (const [below, isReleased] of [

@@ -193,7 +193,7 @@ it('rejects an invalid request, and a start without a network', async (test) => 
 })
 
 it('stops when another program fills the disk', async (test) => {
-  const disk = { blocks: 100, bsize: 2 ** 30, bavail: 50 }
+  const disk = { blocks: 100, frsize: 2 ** 30, bavail: 50 }
   const { mock } = test.mock.method(fs, 'statfs', async () => disk)
   syncBuiltinESMExports()
   test.after(() => {

@@ -48,9 +48,9 @@ function limitText(sizeBytes: number): string {
 
 async function diskSpace(path: string): Promise<string[]> {
   try {
-    const { bavail, blocks, bsize, ffree } = await statfs(path)
+    const { bavail, blocks, frsize, ffree } = await statfs(path)
     return [
-      `${path}: ${formatSize(bavail * bsize)} free of ${formatSize(blocks * bsize)}, ${ffree} inodes free`,
+      `${path}: ${formatSize(bavail * frsize)} free of ${formatSize(blocks * frsize)}, ${ffree} inodes free`,
     ]
   } catch {
     return []

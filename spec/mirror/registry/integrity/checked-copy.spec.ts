@@ -29,7 +29,7 @@ test('a copy whose file cannot be unlinked is still verified, and its file is cl
   await using holder = await startPlane(credentials, { host: '127.0.43.3' })
   const digest = holder.control.local.put(randomBytes(100_000))
   const peers = new PeerClient(registryCredentials(credentials), defaultRegistryLimits, systemClock)
-  t.mock.method(promises, 'statfs', async () => ({ bavail: 2 ** 20, blocks: 2 ** 20, bsize: 4096 }))
+  t.mock.method(promises, 'statfs', async () => ({ bavail: 2 ** 20, blocks: 2 ** 20, frsize: 4096 }))
   const rm = t.mock.method(promises, 'rm', () => Promise.reject(new Error('EIO')))
   syncBuiltinESMExports()
   try {

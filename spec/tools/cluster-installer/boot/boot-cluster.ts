@@ -36,7 +36,11 @@ export function clusterWith({
   const cluster = new FakeKubernetes({ installedBy: 'helm', objects: [loadBalancer, service], nodes })
   const find = (kind: string) => Object(cluster.objects.find((object) => object.kind === kind))
   const certs = certsDir === null ? [] : [{ name: 'certs', hostPath: { path: certsDir } }]
-  find('DaemonSet').spec.template.spec.volumes = [{ name: 'boot' }, { name: 'data', hostPath: { path: '/var/lib/starling' } }, ...certs]
+  find('DaemonSet').spec.template.spec.volumes = [
+    { name: 'boot' },
+    { name: 'data', hostPath: { path: '/var/lib/starling' } },
+    ...certs,
+  ]
   find('Node').status.nodeInfo = { ...find('Node').status.nodeInfo, ...nodeInfo }
   find('Node').metadata.annotations = annotations
   const passed = { outcome: 'reached', ip: '10.0.0.7', registries: [], hasPrivateImages: true }
