@@ -34,7 +34,7 @@ import { OutdatedContainers } from './cluster/outdated-containers.ts'
 import { ImportReconciler } from './cluster/reconciler.ts'
 import { serveSurveys, surveyPeers, textsIn } from './cluster/survey.ts'
 import type { BuildSpread } from './desired/placement.ts'
-import type { BuildState } from './desired/reconcile.ts'
+import type { BuildState } from './desired/plan.ts'
 import { asOneBlob } from './desired/space.ts'
 import { catalogMark, clusterFacts } from './import-facts.ts'
 

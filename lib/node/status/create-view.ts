@@ -3,7 +3,7 @@
 import type { NodeView } from '../../base/core/ops-view.ts'
 import type { Metrics } from '../../base/core/ports.ts'
 import type { ProblemCode } from '../../base/core/problems.ts'
-import type { BuildState } from '../../images/import/desired/reconcile.ts'
+import type { BuildState } from '../../images/import/desired/plan.ts'
 import type { SpreadService } from '../../images/spread/service.ts'
 import type { RecentRequests } from '../../mirror/routing/recent-requests.ts'
 import { activityViews } from './activity-views.ts'

@@ -5,7 +5,7 @@ import type { Build, Entry, Removal } from '../../../base/archive/import-entries
 import type { Digest } from '../../../base/core/digest.ts'
 import type { DiskUsage } from '../../../base/core/disk-space.ts'
 import type { BuildSpread, SurveyedNode } from '../desired/placement.ts'
-import type { CopyRole } from '../desired/reconcile.ts'
+import type { CopyRole } from '../desired/plan.ts'
 import type { BuildProgress, ImportReconciler } from './reconciler.ts'
 
 const timeoutMs = 45_000

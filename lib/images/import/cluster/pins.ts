@@ -22,7 +22,7 @@ import { type ImportRecord, pluginSource } from '../../../base/core/import-recor
 import { formatPlatform, type Platform } from '../../../base/core/platform.ts'
 import { canonicalName, formatReference, parseReference } from '../../../base/core/reference.ts'
 import { inTransaction } from '../../copies/writer.ts'
-import type { Change, LocalImports } from '../desired/reconcile.ts'
+import type { Change, LocalImports } from '../desired/plan.ts'
 import { platformFor } from '../desired/space.ts'
 import { nameHash, recordOf } from '../name-plan.ts'
 import { relatedNames, releaseReplaced } from '../stored-names.ts'

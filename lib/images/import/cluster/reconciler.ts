@@ -19,14 +19,8 @@ import { ThrottledLog } from '../../../base/system/throttled-log.ts'
 import { EntryArrivals } from '../desired/arrivals.ts'
 import { type ImportCluster, isCompleteHere, type Mark } from '../desired/copies.ts'
 import { importProblem, recordProblems } from '../desired/health.ts'
-import {
-  type BuildState,
-  type Change,
-  type CopyRole,
-  type LocalImports,
-  type Plan,
-  reconcile,
-} from '../desired/reconcile.ts'
+import type { BuildState, Change, CopyRole, LocalImports, Plan } from '../desired/plan.ts'
+import { reconcile } from '../desired/reconcile.ts'
 import { BuildBlobs, type ManifestSource } from './build-blobs.ts'
 
 const backoff = { firstMs: 10_000, maxMs: 300_000 }

@@ -1,5 +1,5 @@
 import { type Build, type Entry, isBuild, keyOf } from '../../../base/archive/import-entries.ts'
-import { delaysMs } from './reconcile.ts'
+import { delaysMs } from './plan.ts'
 
 /** The kubelet delivers a change of a ConfigMap within two minutes. */
 const deliveryMs = 150_000

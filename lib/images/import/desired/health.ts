@@ -4,7 +4,7 @@ import { repairCommand } from '../../../base/core/import-record.ts'
 import { type Problem, problem } from '../../../base/core/problems.ts'
 import { someOf } from '../../../base/core/some-of.ts'
 import type { ImportCluster } from './copies.ts'
-import { type BuildState, delaysMs } from './reconcile.ts'
+import { type BuildState, delaysMs } from './plan.ts'
 
 /** By then, the cluster has had a minute to replace the copies of an absent node. */
 export const maxShortMs = delaysMs.absence + 60_000

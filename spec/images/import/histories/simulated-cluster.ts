@@ -25,7 +25,7 @@ import {
   placeBuilds,
   withoutStaged,
 } from '../../../../lib/images/import/desired/placement.ts'
-import type { Change } from '../../../../lib/images/import/desired/reconcile.ts'
+import type { Change } from '../../../../lib/images/import/desired/plan.ts'
 import { stagedTag } from '../../../../lib/images/import/name-plan.ts'
 import { removeNames } from '../../../../lib/images/import/remove.ts'
 import type { MemoryStore } from './memory-store.ts'
