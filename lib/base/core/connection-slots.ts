@@ -6,6 +6,9 @@ export const freshMs = 5000
 /**
  * Limits the connections of an HTTP listener. At the limit, an idle connection gives way to a new one, because clients keep connections
  * that they never use again. A connection is idle if it has no running request, and has either sent one before or is no longer fresh.
+ *
+ * This also limits memory. Each open connection takes about 0.2 MiB, mostly for TLS and the HTTP parser, even while its response only
+ * waits, so a queue of responses would not help. If no connection is idle, a new one is refused, so containerd uses the registry.
  */
 export class ConnectionSlots<C> {
   readonly #max: number

@@ -1,11 +1,18 @@
-/** The predicted results of a pull; docs/reference/errors.md explains each. */
+/** The predicted results of a pull, in the JSON field `outcome` of `explain`. */
 export const explainOutcomes = [
+  /** This node or its peers serve the complete image. */
   'cluster',
+  /** The registry resolves the tag. The cluster serves the content unless the tag has moved. */
   'tag-from-registry',
+  /** Some parts come from the registry. */
   'partly-registry',
+  /** The image comes from the registry. */
   'registry',
+  /** The registry must authorize the pull, so the pod needs valid `imagePullSecrets`. */
   'credentials-required',
+  /** Containerd does not use this mirror for the registry, or the embedded mirror serves an image that Starling keeps private. */
   'bypassed',
+  /** The pull needs the registry, but the registry is unreachable or lacks the image, or containerd has no endpoint for it. A build without an image for the node's platform fails too. */
   'fails',
 ] as const
 

@@ -8,7 +8,10 @@ export interface HeldImage extends ManifestName {
   readonly digest: Digest
 }
 
-/** A registry's latest response to an anonymous request for a tag or a digest. */
+/**
+ * A registry's latest response to an anonymous request for a tag or a digest. In released names, which cannot change, "verdict" also
+ * means the result of a check, a label of two metrics, and a steward's reply.
+ */
 export interface AccessVerdict {
   readonly isPublic: boolean
   /** Wall clock time of the response. */

@@ -1,7 +1,7 @@
 import { stallMs } from '../../adapters/upstream/tag-check.ts'
 import type { Clock } from '../../base/core/ports.ts'
 
-/** A token bucket limits the rounds. */
+/** A token bucket limits the rounds. With 1,000 simulated nodes, one round sends a working registry 333 requests per second for 3 s. */
 const burst = 3
 const refillMs = 60_000
 

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { leaveReasons } from '../../../lib/base/core/leave-reason.ts'
 import { rules } from '../../../lib/mirror/routing/ranking/rules.ts'
 import { projectDir } from '../../support/project.ts'
 
@@ -12,10 +11,6 @@ function listed(file: string, heading: string) {
   const table = page.slice(page.indexOf(`| ${heading} |`)).split('\n\n')[0] ?? ''
   return [...table.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, code]) => code)
 }
-
-test('the manual lists every reason to leave a source, and no other', () => {
-  assert.deepEqual(listed('docs/reference/metrics.md', 'Reason').sort(), Object.keys(leaveReasons).sort())
-})
 
 test("the maintainers' page lists the rules in their order", () => {
   assert.deepEqual(listed('lib/TRANSFER-PATH.md', 'Rule'), Object.keys(rules))

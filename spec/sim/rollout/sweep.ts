@@ -191,7 +191,7 @@ export const lateSeconds = 10
 export const oneCopy = 1.1
 /** The time that a fault may cost. */
 const faultSeconds = 10
-/** docs/reference/metrics.md promises to prefer a registry that is this many times faster than another zone. */
+/** docs/guides/slow-links.md promises to prefer a registry that is this many times faster than another zone. */
 const margin = 4
 
 /** The limits of one round, which depend on no decision of Starling. After a fault, they are those of the cluster without that node. */

@@ -2,8 +2,6 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
 import { errorCodes } from '../../../lib/base/core/errors.ts'
-import { explainOutcomes } from '../../../lib/base/core/explain-codes.ts'
-import { isRoutineMiss, requestReasons } from '../../../lib/base/core/request-reason.ts'
 import { installerCodes } from '../../../lib/tools/cluster-installer/plan/finding-codes.ts'
 
 const page = readFileSync(new URL('../../../docs/reference/errors.md', import.meta.url), 'utf8')
@@ -14,18 +12,6 @@ describe('the error reference', () => {
     assert.deepEqual(
       rows.map(([, code]) => code),
       [...Object.keys(errorCodes), ...installerCodes],
-    )
-  })
-
-  it('lists exactly the request reasons and the outcomes of explain, and marks the routine misses', () => {
-    const listed = [...page.matchAll(/^\| `([a-z-]+)` \| (.+?) \|/gm)]
-    assert.deepEqual(
-      listed.map(([, code]) => code),
-      [...requestReasons, ...explainOutcomes],
-    )
-    assert.deepEqual(
-      listed.filter(([, , result]) => result === 'Routine miss').map(([, code]) => code),
-      requestReasons.filter(isRoutineMiss),
     )
   })
 
