@@ -18,7 +18,7 @@ RUN npm run build && rm -r dist/docs dist/deploy/*/ \
 RUN mkdir -p /empty
 
 FROM ${RUNTIME_IMAGE}
-ARG VERSION=0.16.0
+ARG VERSION=0.17.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="starling" \
       org.opencontainers.image.description="A peer-to-peer registry mirror that runs on every containerd node" \

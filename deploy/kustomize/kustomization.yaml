@@ -9,4 +9,4 @@ namespace: starling
 resources: [starling.yaml]
 images:
   # Set this to the image that you built from the Dockerfile.
-  - {name: starling, newName: registry.example.com/starling, newTag: 0.16.0}
+  - {name: starling, newName: registry.example.com/starling, newTag: 0.17.0}

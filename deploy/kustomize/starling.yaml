@@ -9,7 +9,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   hard: {pods: 1M}
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 automountServiceAccountToken: false
 ---
@@ -38,7 +38,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 type: Opaque
 stringData:
@@ -96,7 +96,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # RBAC cannot restrict a list to the pods of one node.
@@ -111,7 +111,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: starling.starling}
 subjects:
@@ -127,7 +127,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list]}
@@ -141,7 +141,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: "starling"}
 subjects:
@@ -157,7 +157,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   clusterIP: None
@@ -178,7 +178,7 @@ metadata:
   labels:
     app.kubernetes.io/name: starling
     app.kubernetes.io/instance: "starling"
-    app.kubernetes.io/version: "0.16.0"
+    app.kubernetes.io/version: "0.17.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     starling/keys-outside-release: "true"
@@ -201,7 +201,7 @@ spec:
       labels:
         app.kubernetes.io/name: starling
         app.kubernetes.io/instance: "starling"
-        app.kubernetes.io/version: "0.16.0"
+        app.kubernetes.io/version: "0.17.0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: starling
@@ -247,7 +247,7 @@ spec:
         # The paths differ between nodes, and a missing one would keep the pod from starting, so the files are copied.
         # Like containerd, this container can read a file in a user's private directory.
         - name: host-cas
-          image: starling:0.16.0
+          image: starling:0.17.0
           imagePullPolicy: IfNotPresent
           resources:
             limits:
@@ -270,7 +270,7 @@ spec:
             - {name: host-cas, mountPath: /etc/starling-cas}
       containers:
         - name: starling
-          image: "starling:0.16.0"
+          image: "starling:0.17.0"
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
