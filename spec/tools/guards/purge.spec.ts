@@ -44,11 +44,18 @@ function setReady({ objects }: FakeKubernetes, node: string, status: 'True' | 'U
 }
 
 it('no uninstallation guesses the paths of a DaemonSet that does not name them', async (t) => {
-  const cluster = installed()
-  Object(cluster.objects.find(({ kind }) => kind === 'DaemonSet')).metadata.annotations = {}
-  for (const command of ['uninstall', purge])
-    assert.match(await run(t, cluster, command, 1), /lacks the annotation starling\/pin-socket/)
-  assert.deepEqual(cluster.changes, [])
+  for (const missing of ['socket', 'dataDir']) {
+    const cluster = installed()
+    const { metadata, spec } = Object(cluster.objects.find(({ kind }) => kind === 'DaemonSet'))
+    if (missing === 'socket') metadata.annotations = {}
+    else spec.template.spec.volumes = []
+    for (const command of ['uninstall', purge])
+      assert.match(
+        await run(t, cluster, command, 1),
+        /lacks the annotation starling\/pin-socket or the volume data/,
+      )
+    assert.deepEqual(cluster.changes, [])
+  }
 })
 
 describe('a purge', () => {
