@@ -44,6 +44,7 @@ const keyOfField: Readonly<Record<string, string | undefined>> = {
   access: 'private',
   tagModes: 'resolveTags',
   diskLimits: 'keepUsed',
+  maxKeptCopies: 'keepUsed',
 }
 const fieldsWithoutKey = ['registriesText', 'revision']
 

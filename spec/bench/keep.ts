@@ -8,6 +8,7 @@ import { eventually } from '../support/eventually.ts'
 import { writeOciArchive } from '../support/oci-files.ts'
 import { buildImage } from '../support/oci-image.ts'
 import type { Benchmark, Table } from './benchmark.ts'
+import { ciNode } from './keep/ci-node.ts'
 import { planning } from './keep/planning.ts'
 import { mib } from './support/bench-lab.ts'
 import { residentBytes, threadCpuMs } from './support/process-usage.ts'
@@ -84,11 +85,12 @@ async function idle(log: (line: string) => void, count: number): Promise<Table> 
 
 export const keep: Benchmark = {
   name: 'keep',
-  title: 'The cost of kept images to an idle node, and of planning them in a large cluster',
-  parts: ['idle', 'planning'],
+  title: 'The cost of kept images to an idle node and a CI node, and of planning them in a large cluster',
+  parts: ['idle', 'ci', 'planning'],
   async run(log, { quick, parts = ['idle', 'planning'] }) {
     return [
       ...(parts.includes('idle') ? [await idle(log, quick ? 20 : 500)] : []),
+      ...(parts.includes('ci') ? [await ciNode(log, quick ? [20] : [20, 1800, 10_000])] : []),
       ...(parts.includes('planning') ? [await planning()] : []),
     ]
   },

@@ -110,13 +110,35 @@ reloads('keepUsed.exclude', 'exempts a repository', {
   observe: () => a.holds(image, keptNamespace),
 })
 
+let otherPod: Disposable | undefined
+
+reloads('keepUsed.maxPerNode', 'limits the copies of a node, and status names that limit', {
+  with: { 'keepUsed.enabled': true, 'keepUsed.copies': 1 },
+  waits: true,
+  async prepare() {
+    await becomes(() => a.containerd.store.in(keptNamespace).images.size, 0)
+    await runNewImage()
+    otherPod = a.schedule(await cluster.seed(a)).start()
+  },
+  cases: [
+    [1, { copies: 1, reasons: ['copy-limit'] }],
+    [2, { copies: 2, reasons: [] }],
+  ],
+  observe: () => ({
+    copies: keepStatus()?.copies,
+    reasons: keepStatus()?.missing?.map(({ reason }) => reason),
+  }),
+})
+
 reloads('keepUsed.period', 'ends a copy that was last used five days ago', {
   with: { 'keepUsed.enabled': true },
   waits: true,
   async prepare() {
+    otherPod?.[Symbol.dispose]()
     await cluster.reload({ 'keepUsed.enabled': true })
     await runNewImage()
-    await becomes(keepers, ['a'])
+    // The copy has its layers before its names, whose labels change below.
+    await becomes(placement, onlyHere)
     pod?.[Symbol.dispose]()
     a.containerd.remove(image.name)
     using client = new ContainerdClient(a.containerd.socket)

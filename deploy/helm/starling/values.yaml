@@ -46,7 +46,7 @@ public: {repositories: [], duringOutage: namespaces}
 # false, or a map by registry, in which "*" defaults to current.
 resolveTags: current
 # Keep copies of the images that have run, so that they can start again without their registry. The budget is a share of each node's
-# image disk, or a size. Add evictionPercent if the kubelet does not evict at 85 %.
+# image disk, or a size. Add evictionPercent if the kubelet does not evict at 85 %, and maxPerNode for over 2,000 copies on a node.
 keepUsed: {enabled: true, period: 35d, copies: 2, budget: 10%, exclude: [], crossZones: false}
 # Once the first pod of a rolling update has its image, unpack it on the workload's other nodes. The pods may then list pods.
 # Add kinds: [DaemonSet, StatefulSet] to skip Deployments, whose new pods often go to other nodes.

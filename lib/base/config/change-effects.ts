@@ -48,6 +48,7 @@ const effects: Readonly<Record<keyof NodeConfig, ChangeEffect>> = {
   spread: 'at once',
   keep: 'at once',
   keepUsed: 'at once',
+  maxKeptCopies: 'at once',
   prefetch: 'at once',
   supervisor: 'at once',
 }

@@ -1,4 +1,5 @@
 import type { KeepConfig, KeepUsedConfig } from '../core/config.ts'
+import { defaultCopyLimit, highestCopyLimit } from '../core/kept-image.ts'
 import { parseDiskShare, parseDurationMs, parseSizeBytes } from '../core/units.ts'
 import { privateNameOf } from './private-names.ts'
 import { duration, flag, integer, list, type Schema, section, text } from './schema-parts.ts'
@@ -57,6 +58,7 @@ export interface KeepUsedDocument {
   readonly exclude?: readonly string[]
   readonly crossZones?: boolean
   readonly evictionPercent?: number
+  readonly maxPerNode?: number
 }
 
 const keepUsedDefaults = { period: '35d', copies: 2, budget: '10%' } as const
@@ -75,6 +77,12 @@ export const keepUsedSchema: Schema = section('Copies of the images that contain
   ),
   crossZones: flag('Distribute the copies across zones', false),
   evictionPercent: integer('The usage of the image disk at which the kubelet evicts pods', 85, 50, 99),
+  maxPerNode: integer(
+    'The most kept copies on each node, including those of rules. Each one slows containerd a little',
+    defaultCopyLimit,
+    1,
+    highestCopyLimit,
+  ),
 })
 
 /** Returns undefined unless it is enabled. */

@@ -63,6 +63,7 @@ export function toNodeConfig(
     spread: document.spread,
     ...(keep !== undefined && { keep }),
     ...(keepUsed !== undefined && { keepUsed }),
+    maxKeptCopies: document.keepUsed.maxPerNode,
     ...(prefetch.enabled && { prefetch: { ...(prefetch.kinds && { kinds: prefetch.kinds }) } }),
     ...(server !== undefined && { join: { server, token, tokenFile: document.tokenFile } }),
     ...(role !== undefined && { role }),

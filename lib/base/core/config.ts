@@ -208,6 +208,8 @@ export interface NodeConfig {
   readonly keep?: KeepConfig
   /** Present if enabled. */
   readonly keepUsed?: KeepUsedConfig
+  /** `keepUsed.maxPerNode`, which also applies to the copies of `keep`. */
+  readonly maxKeptCopies: number
   /** Present if enabled. */
   readonly prefetch?: { readonly kinds?: readonly string[] }
   /** Present if the node joins a server, which then issues the trust files in `dataDir`. */

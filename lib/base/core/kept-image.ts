@@ -8,6 +8,7 @@ import { isObject } from './is-object.ts'
 import type { BlobName } from './lookup.ts'
 import { isUserId } from './pods.ts'
 import { isRegistryHost, isRepository, isTag } from './reference.ts'
+import { sharedText } from './shared-list.ts'
 
 /** The containerd namespace of kept copies. Neither CRI nor Docker reads it. */
 export const keptNamespace = 'starling-keep'
@@ -18,6 +19,9 @@ export const maxKeptTags = 16
 /** The `users` of a `KeptCopy`, which have their own label because of that limit. */
 const usersLabel = 'starling.io/kept-users'
 export const maxKeptUsers = 120
+/** The default and the highest value of `keepUsed.maxPerNode`. */
+export const defaultCopyLimit = 2000
+export const highestCopyLimit = 12_000
 const maxNameLength = 512
 const maxPathLength = 5
 const maxTimeMs = 2 ** 47
@@ -63,11 +67,11 @@ export interface KeptCopy extends KeptImage {
 }
 
 /** The reasons why an image has too few copies. */
-export const shortages = ['no-space', 'incomplete', 'other-zones', 'no-node'] as const
+export const shortages = ['no-space', 'copy-limit', 'incomplete', 'other-zones', 'no-node'] as const
 export type Shortage = (typeof shortages)[number]
 
 /** The reasons why an image has lost its last copy. */
-export const lossCauses = ['displaced', 'no-space', 'nodes-gone'] as const
+export const lossCauses = ['displaced', 'no-space', 'copy-limit', 'nodes-gone'] as const
 export type LossCause = (typeof lossCauses)[number]
 
 export interface KeptBlob extends StoredBlob {
@@ -76,6 +80,8 @@ export interface KeptBlob extends StoredBlob {
   readonly isLocal: boolean
   /** No pull may reuse the stored blob. */
   readonly isMasked?: boolean
+  /** Many copies have the blob, and its former form stays in the store until all of them have been converted. */
+  readonly isCommon?: boolean
   /** Throws if the data does not match the digest. */
   read(): AsyncIterable<Uint8Array>
 }
@@ -185,7 +191,12 @@ export function parseKeptImage(value: unknown): KeptImage | undefined {
   if (!isValid) return undefined
   const users = latestUsers(Array.isArray(value.users) ? value.users.filter(isKeptUser) : [])
   const known = tags.map(({ tag, atMs }) => ({ tag, atMs }))
-  return { registry, repository, digest, path, tags: known, sinceMs, lastUsedMs, isImport, ...users }
+  const name = {
+    registry: sharedText(registry),
+    repository: sharedText(repository),
+    digest: sharedText(digest),
+  }
+  return { ...name, path, tags: known, sinceMs, lastUsedMs, isImport, ...users }
 }
 
 /** The labels that `keptCopyOf` reads. */

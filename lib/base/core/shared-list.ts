@@ -9,3 +9,11 @@ export function sharedList(names: readonly string[]): readonly string[] {
   lists.set(key, list)
   return list
 }
+
+/**
+ * Returns one flat string for equal texts, because V8 stores each property name only once. Otherwise every decoded digest or name is a
+ * further copy, and a slice retains the entire text that it was cut from.
+ */
+export function sharedText<T extends string>(text: T): T {
+  return Object.keys({ __proto__: null, [text]: true })[0] as T
+}

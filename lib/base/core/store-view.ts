@@ -2,10 +2,11 @@ import { isDeepStrictEqual } from 'node:util'
 import type { StoreBlob, StoreChange, StoreImage } from './content-store.ts'
 import type { Digest } from './digest.ts'
 import { type KeptCopy, keptNamespace, tagNameOf } from './kept-image.ts'
+import { sharedText } from './shared-list.ts'
 
 /** The key of an image, whose name is unique only within its namespace. */
 export function imageKey(namespace: string, name: string): string {
-  return `${namespace}\n${name}`
+  return sharedText(`${namespace}\n${name}`)
 }
 
 /** The containerd namespace of Docker's images. */
@@ -25,7 +26,7 @@ export function isUnsourced({ sources, repositories = [] }: StoreBlob): boolean 
 export function pushMarkers(target: Digest, blobs: ReadonlyMap<Digest, StoreBlob>): Digest[] {
   const children = blobs.get(target)?.children ?? []
   const platform = children.map((digest) => blobs.get(digest)?.children).find(Boolean)
-  return [target, ...(platform ?? children).slice(-1)]
+  return [target].concat((platform ?? children).slice(-1))
 }
 
 /** Describes a name of a kept copy. It never counts as an import by itself, and a tag has the age of its build. */

@@ -6,10 +6,10 @@ import { buildMark, type KeepCluster, unkeptMark } from './plan/cluster.ts'
 import type { LocalBuild, LocalImages } from './plan/local-images.ts'
 import { restartMs } from './plan/memory.ts'
 import { type KeepPolicy, termsOf } from './plan/policy.ts'
-import { maxCopies } from './plan/space.ts'
 
 /** A missed image cannot be repaired, so its warning ends by itself. */
 const reportMs = 900_000
+const maxWaiting = 2000
 
 export interface BacklogOptions {
   readonly local: Pick<LocalImages, 'isOwn' | 'copy'>
@@ -47,7 +47,7 @@ export class Backlog {
     const image = await this.#options.describe(build).catch(() => undefined)
     const sinceMs = this.#options.clock.monotonicMs()
     if (image !== undefined) this.#waiting.set(keptName(image), { image, sinceMs, seenMs: sinceMs })
-    evictOldest(this.#waiting, maxCopies)
+    evictOldest(this.#waiting, maxWaiting)
   }
 
   update(): void {

@@ -24,6 +24,8 @@ import { type MaskFacts, maskRule, masksOf } from './plan/masks.ts'
 /** The time within which the store reports a change. */
 const reportTimeoutMs = 15_000
 const pollMs = 25
+/** See `KeptBlob.isCommon`. */
+const commonCopies = 16
 /** Pulls can pause a prefetch for longer than a copy should be missing. */
 const maxPrefetchWaitMs = 600_000
 
@@ -120,6 +122,7 @@ export class CopyWriter {
         labels: blob.kind === 'manifests' ? this.#sourceLabels(given, blob.digest) : {},
         isLocal: isLocal(blob.digest),
         isMasked: masked.includes(blob.digest),
+        isCommon: local.copiesWith(blob.digest).length >= commonCopies,
         read: () => readBlob(blob, sources),
       }
     })
@@ -143,7 +146,7 @@ export class CopyWriter {
     signal: AbortSignal,
     undo: AsyncDisposableStack,
   ) {
-    const { config, local, priority, isOnPeer, registryOf, claim, isPrefetching } = this.#options
+    const { config, local, priority, isOffered, isOnPeer, registryOf, claim, isPrefetching } = this.#options
     const before = () => pauseWhile(() => priority.pausesCopies(), signal)
     const unheld = this.#unheld(image, content.blobs).map(({ digest }) => digest)
     const client = unheld.length > 0 ? registryOf(image) : undefined
@@ -153,7 +156,10 @@ export class CopyWriter {
     const digests = content.blobs.map(({ digest }) => digest)
     const untilMs = performance.now() + maxPrefetchWaitMs
     const mustPause = () => performance.now() < untilMs && isPrefetching?.(image.registry, digests) === true
-    const pace = { mustPause, before: () => pauseWhile(() => mustPause() || priority.pausesCopies(), signal) }
+    // A copy of local blobs uses no link, and the kubelet may remove those blobs before the node's pulls end.
+    const isLocal = digests.every((digest) => isOffered(image.registry, digest))
+    const yields = () => mustPause() || (!isLocal && priority.pausesCopies())
+    const pace = { mustPause, before: () => pauseWhile(yields, signal) }
     // Prefetched blobs are read from the store, which has no pace.
     if (!local.copy(keptName(image)) && !local.contentOf(image).isComplete)
       await pauseWhile(mustPause, signal)

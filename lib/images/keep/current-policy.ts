@@ -33,6 +33,7 @@ export function currentPolicy({
       rules: followsServers ? serverRules.current : config.keep,
       awaitsRules: followsServers && !serverRules.isKnown,
       diskLimits: config.diskLimits,
+      maxCopies: config.maxKeptCopies,
       ...imageTests(config, imports(), isRemoving),
     }
     known = { inputs, policy }

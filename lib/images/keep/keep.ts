@@ -33,6 +33,8 @@ import {
   parseRequest,
   parseResponse,
   parseRules,
+  requestSender,
+  responseMessage,
   rulesRequest,
 } from './messages.ts'
 import { nodesRepository } from './plan/cluster.ts'
@@ -53,8 +55,6 @@ const confirmTimeoutMs = 2000
 const concurrentNotices = 16
 const rulesIntervalMs = 5000
 const maxListingIntervalMs = 600_000
-/** The peer reads the image's manifests before it responds. */
-const rpcOptions = { timeoutMs: 15_000, maxAnswerSizeBytes: 2 ** 18 }
 
 export interface KeptImagesOptions {
   readonly settings: Subscribable<NodeSettings>
@@ -137,17 +137,7 @@ function keepOnNetwork(
   let airGapRevision = 0
   let uses: UseSubscription | undefined
 
-  async function request(
-    peerId: PeerId,
-    message: unknown,
-    timeoutMs = rpcOptions.timeoutMs,
-  ): Promise<unknown> {
-    const [frame] = await rpc.request(peerId, rpcProtocols.keep, encodeJson(message), {
-      ...rpcOptions,
-      timeoutMs,
-    })
-    return frame && parseJson(frame)
-  }
+  const request = requestSender(rpc)
 
   const serverRules = new ServerRules({
     servers: () => (watched === undefined ? [] : ruleServers(watched)),
@@ -235,9 +225,8 @@ function keepOnNetwork(
     if (removed !== undefined) await losses.forget(removed)
     if (message?.type === 'rules') return yield encodeJson(config().keep ?? {})
     if (message?.isPulling && message.type !== 'update') priority.sourceIsPulling()
-    yield encodeJson({
-      response: message && mayTake(message, sender) ? await reconciler.receive(message, sender) : 'declined',
-    })
+    const isWelcome = message !== undefined && mayTake(message, sender)
+    yield encodeJson(responseMessage(isWelcome ? await reconciler.receive(message, sender) : 'declined'))
   })
 
   const podUsers =
@@ -270,12 +259,16 @@ function keepOnNetwork(
     }
   }
 
+  const isDiskTight = () => reconciler.headroomBytes < maxBytesPerTick
   const pullWatch = new PullWatch({
     clock,
     isPulling: () => priority.isPulling(),
-    isUrgent: () => check.hasWork || maskedPulls.isRunning || reconciler.headroomBytes < maxBytesPerTick,
-    onTick: () =>
-      void Promise.all([check.run(), maskedPulls.isRunning ? reconciler.step() : reconciler.checkSpace()]),
+    isUrgent: () => check.hasWork || maskedPulls.isRunning || isDiskTight(),
+    onTick() {
+      void check.run()
+      if (maskedPulls.isRunning) void reconciler.step()
+      else if (isDiskTight()) void reconciler.checkSpace()
+    },
     // The blobs of a failed pull must be masked again.
     onEnd: () => reconciler.schedule(),
   })

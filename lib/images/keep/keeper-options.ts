@@ -42,7 +42,8 @@ export interface KeepReconcilerOptions extends KeeperOptions, WantedImagesOption
 
 /** The parts of the reconciler that its keeper uses. */
 export interface Planner extends ReleaseOptions, Pick<KeepFacts, 'registryOf'> {
-  onChange(): void
+  /** Requests a plan in the next step: of one image, or else of all that have changed. */
+  onChange(name?: string): void
   /** The tags that a new copy may have now. */
   tagsOf(image: KeptImage): readonly string[]
 }

@@ -14,9 +14,10 @@ import { TaskQueue } from '../../base/system/task-queue.ts'
 import { ClaimedError } from './completion.ts'
 import { Displacements } from './displacements.ts'
 import { Exposures } from './exposures.ts'
+import { holdingsOf, spaceOf } from './holdings.ts'
 import type { KeeperOptions, Planner } from './keeper-options.ts'
 import type { KeepResponse } from './plan/placement.ts'
-import { budgetsOf, lastTermsOf, lease, marginMs } from './plan/policy.ts'
+import { budgetsOf, lastTermsOf, lease } from './plan/policy.ts'
 import { admit, distinctBytes, excess, isCritical, isDiskShort, type Space } from './plan/space.ts'
 import { type SizedCopy, type Standing, unknownStanding } from './plan/value.ts'
 import { KeepRefusals } from './refusals.ts'
@@ -24,6 +25,8 @@ import { ReleaseConsent } from './releases.ts'
 
 /** The limit for each queue. */
 const maxJobs = 32
+/** A copy of local blobs mostly waits for containerd's responses. */
+const concurrentWrites = 8
 
 /** `isStranded`: the copy has tried to move, and no node has space for it. */
 type Planned = Standing & { readonly isStranded?: boolean }
@@ -48,8 +51,13 @@ export class Keeper {
   readonly #releasing = new Set<string>()
   readonly #refusals: KeepRefusals
   readonly exposures: Exposures
-  /** A long download must delay neither a release nor a copy of local blobs. */
-  readonly #queues = { decisions: new TaskQueue(), writes: new TaskQueue(), downloads: new TaskQueue() }
+  /** The kubelet may soon remove an image, so its new copy waits neither for a download nor for the masking of another copy. */
+  readonly #queues = {
+    decisions: new TaskQueue(),
+    writes: new TaskQueue(concurrentWrites),
+    rewrites: new TaskQueue(),
+    downloads: new TaskQueue(),
+  }
   #deciding = 0
   #disk: DiskUsage | undefined
   /** A failed pull frees its space before its retry, and a full disk can fail a release, so that is repeated with the same measurement. */
@@ -166,9 +174,10 @@ export class Keeper {
     if (this.#budgetBytes(0)[added.copy.reason] === 0) return 'full'
     const arriving = [...this.#jobs].flatMap(([name, job]) => (local.copy(name) ? [] : job))
     const [holdings, space] = [[...this.#holdings(), ...arriving], this.#space()]
+    const isAtLimit = holdings.length >= space.maxCopies
     for (;;) {
       const displaced = admit(added, holdings, space)
-      if (displaced === undefined) return 'full'
+      if (displaced === undefined) return isAtLimit ? 'at-limit' : 'full'
       if (this.#displacements.protect(displaced, holdings)) continue
       if (!mayDisplace && displaced.some(({ role }) => role !== 'surplus')) return 'crowded'
       if (displaced.some(({ copy }) => this.#jobs.has(keptName(copy)))) return 'busy'
@@ -178,7 +187,7 @@ export class Keeper {
         return 'busy'
       }
       if (!(await this.#areConfirmed(displaced, holdings))) continue
-      await this.#releaseForSpace(displaced, 'displaced')
+      await this.#releaseForSpace(displaced, isAtLimit ? 'copy-limit' : 'displaced')
       const isDownload = !local.contentOf(added.copy).isComplete
       this.#start({ isDownload, ...added }, () => this.#planner.tagsOf(added.copy))
       return 'accepted'
@@ -207,7 +216,7 @@ export class Keeper {
     const controller = new AbortController()
     const job: Job = { ...holding, controller }
     this.#jobs.set(name, job)
-    void this.#queues[holding.isDownload ? 'downloads' : 'writes'].run(async () => {
+    void this.#queues[holding.isDownload ? 'downloads' : isNew ? 'writes' : 'rewrites'].run(async () => {
       try {
         controller.signal.throwIfAborted()
         if (isNew || local.copy(name) !== undefined) job.saving = save(copy, tags, controller.signal)
@@ -227,7 +236,7 @@ export class Keeper {
           log.warn({ image: name, error: describeError(error) }, 'cannot keep an image')
       }
       this.#jobs.delete(name)
-      this.#planner.onChange()
+      this.#planner.onChange(name)
     })
   }
 
@@ -327,7 +336,7 @@ export class Keeper {
       const names = new Set(staying.values().map(({ copy }) => keptName(copy)))
       if (!isDeepStrictEqual(names, this.#excess)) this.#planner.onChange()
       this.#excess = names
-      return this.#releaseForSpace(going, 'no-space')
+      return this.#releaseForSpace(going, holdings.length > space.maxCopies ? 'copy-limit' : 'no-space')
     }
   }
 
@@ -344,25 +353,11 @@ export class Keeper {
   }
 
   #space(): Space {
-    const { local, policy, clock } = this.#options
-    return {
-      ...local.owners(clock.wallMs()),
-      disk: this.#disk,
-      budgetBytes: this.#budgetBytes(Infinity),
-      limits: this.#limits(),
-      isUseKnown: this.#isUseKnown(),
-      marginMs: marginMs(policy()),
-    }
+    return spaceOf(this.#options, this.#disk, this.#isUseKnown())
   }
 
   #holdings(): SizedCopy[] {
-    const { local } = this.#options
-    return local.copies().map((copy) => ({
-      copy,
-      blobs: local.contentOf(copy).blobs,
-      isPulled: this.#options.isPulled?.(copy) === true,
-      ...(this.#standings.get(keptName(copy)) ?? unknownStanding),
-    }))
+    return holdingsOf(this.#options, this.#standings)
   }
 
   /** The space above the critical limit at the last measurement, or 0 if that is unknown. */

@@ -21,6 +21,7 @@ import { keeperOrder } from './plan/placement.ts'
 import { type Watched, WatchedBuilds } from './watched-builds.ts'
 
 const reportMs = 7 * 86_400_000
+const routineCauses: readonly LossCause[] = ['displaced', 'copy-limit']
 
 export interface LossesOptions {
   readonly cluster: () => KeepCluster | undefined
@@ -81,7 +82,7 @@ export class Losses {
     this.#losses.delete(keyOf(loss))
     this.#losses.set(keyOf(loss), loss)
     // A full budget displaces old builds all the time, which must not hide rarer losses.
-    const routine = this.#losses.values().find((one) => one.cause === 'displaced' || one.wasUnkept)
+    const routine = this.#losses.values().find((one) => routineCauses.includes(one.cause) || one.wasUnkept)
     if (routine !== undefined && this.#losses.size > maxLosses) this.#losses.delete(keyOf(routine))
     evictOldest(this.#losses, maxLosses)
     void this.#save()

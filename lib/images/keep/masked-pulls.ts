@@ -41,6 +41,7 @@ export class MaskedPulls {
   }
 
   has(image: KeptImage): boolean {
+    if (this.#requestedMs.size === 0) return false
     return this.#clock.monotonicMs() - (this.#requestedMs.peek(keptName(image)) ?? -Infinity) < quietMs
   }
 }

@@ -1,13 +1,12 @@
-import type { KeptImage } from '../../base/core/kept-image.ts'
+import { highestCopyLimit, type KeptImage } from '../../base/core/kept-image.ts'
 import { createLru } from '../../base/core/lru.ts'
 import type { Clock } from '../../base/core/ports.ts'
 import { TaskQueue } from '../../base/system/task-queue.ts'
 import type { RegistryState } from './plan/policy.ts'
-import { maxCopies } from './plan/space.ts'
 
 /** A result is used for this long. */
 const registryCheckMs = 30_000
-const maxRepositories = 2 * maxCopies
+const maxRepositories = 2 * highestCopyLimit
 
 /**
  * Returns `KeepFacts.registryOf`, which starts a check if it has no recent result. A registry can fail for some of its repositories, so

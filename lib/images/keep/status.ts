@@ -26,6 +26,7 @@ export interface ShortImage {
 
 export interface KeepState {
   readonly copies: number
+  readonly maxCopies: number
   readonly usedBytes: number
   readonly budgetBytes: number
   /** The disk is so full that the node deletes copies. */
@@ -42,22 +43,30 @@ export interface KeepState {
   readonly failures?: readonly Problem[]
 }
 
-const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
+const off: KeepState = { copies: 0, maxCopies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
 
 type Explanation = readonly [cause: string, fix: string]
 
-const shortageTexts = (name: string): Record<Exclude<Shortage, 'other-zones'>, Explanation> => ({
+const copyLimitFix = () =>
+  `shorten ${advice.key('keepUsed.period')}, list CI builds in ${advice.key('keepUsed.exclude')}, add nodes, or raise ${advice.key('keepUsed.maxPerNode')}`
+
+const shortageTexts = (
+  name: string,
+  maxCopies: number,
+): Record<Exclude<Shortage, 'other-zones'>, Explanation> => ({
   'no-space': [
     'no further node has space',
     `raise keepUsed.budget or ${advice.key('keepBudget')}, or free disk space`,
   ],
+  'copy-limit': [`every further node has its limit of ${maxCopies} copies`, copyLimitFix()],
   incomplete: ['no node has all layers', `while the registry is up, ${missingLayersFix(name)}`],
   'no-node': ['no further node accepts a copy', `add nodes, or lower the copies in ${advice.key('keep')}`],
 })
 
-const lossTexts = (): Record<LossCause, Explanation> => ({
+const lossTexts = (maxCopies: number): Record<LossCause, Explanation> => ({
   displaced: ['other images needed the space', `raise keepUsed.budget or ${advice.key('keepBudget')}`],
   'no-space': ['the disk or the budget was full', 'free disk space, or raise the budget'],
+  'copy-limit': [`the node had its limit of ${maxCopies} copies`, copyLimitFix()],
   'nodes-gone': ['every keeper is down', `restart the keepers, or raise ${advice.key('keepUsed.copies')}`],
 })
 
@@ -91,6 +100,7 @@ export function keepView(node: string, state: KeepState | undefined): KeepView |
 }
 
 export function keepProblems({
+  maxCopies,
   short,
   lost = [],
   exposed = [],
@@ -102,7 +112,7 @@ export function keepProblems({
     const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
     const builds = images.slice(0, 3).map((one) => `${one.registry}/${one.repository}@${one.digest}`)
     const otherwise = `to accept the loss, run ${advice.command(`remove ${builds.join(' ')}`)}`
-    const [reason, fix] = lossTexts()[cause]
+    const [reason, fix] = lossTexts(maxCopies)[cause]
     return problem(
       'LAST_COPY_LOST',
       `no kept copy is left of ${someOf(names, 3)}: ${reason}`,
@@ -118,7 +128,7 @@ export function keepProblems({
     ...(exposed.length > 0 ? [problem('PRIVATE_COPY_EXPOSED', exposure)] : []),
     ...failures,
     ...losses,
-    ...shortageProblems(short),
+    ...shortageProblems(short, maxCopies),
     ...(backlog ? backlogProblems(backlog, short) : []),
   ]
 }
@@ -136,12 +146,12 @@ function backlogProblems({ overdue, missed, lastMissed }: BacklogState, short: r
 }
 
 /** A cluster or a zone with fewer nodes than the default number of copies has no problem. */
-function shortageProblems(short: readonly ShortImage[]): Problem[] {
+function shortageProblems(short: readonly ShortImage[], maxCopies: number): Problem[] {
   const reported = short.filter(({ shortage, terms }) => shortage !== 'no-node' || terms.reason === 'rule')
   return [...Map.groupBy(reported, ({ shortage }) => shortage)].flatMap(([shortage, images]) => {
     if (shortage === undefined || shortage === 'other-zones') return []
     const names = images.map(nameOf)
-    const [reason, fix] = shortageTexts(names[0] ?? '')[shortage]
+    const [reason, fix] = shortageTexts(names[0] ?? '', maxCopies)[shortage]
     return problem('COPIES_MISSING', `too few kept copies of ${someOf(names, 3)}: ${reason}`, fix)
   })
 }

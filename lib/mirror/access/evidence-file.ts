@@ -5,8 +5,11 @@ import { StateFile } from '../../base/system/state-file.ts'
 import type { ImportProof } from './rules/image-access.ts'
 import type { AccessVerdict } from './verdict.ts'
 
-/** Applies to each kind of evidence. The oldest entry is dropped. */
-export const maxEntries = 8_192
+/**
+ * Applies to each kind of evidence. The oldest entry is dropped. A public image without its entry counts as private, so this covers an
+ * index and a manifest for each of a node's kept copies.
+ */
+export const maxEntries = 32_768
 
 /** A name that counts as an import. */
 export interface ImportEvidence {
@@ -56,7 +59,7 @@ export function jsonFile(path: string, what: string, log: Logger): StateFile<Evi
     if (document.version !== 1) throw new Error('the format version is unknown')
     return document
   }
-  return new StateFile(path, { what, maxSizeBytes: maxEntries * 4_096, encode, decode }, log)
+  return new StateFile(path, { what, maxSizeBytes: maxEntries * 1_024, encode, decode }, log)
 }
 
 /** Version 0.7.0 and earlier saved no standing. */

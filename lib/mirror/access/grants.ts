@@ -25,6 +25,8 @@ import {
 } from './verdict.ts'
 
 const maxBorrowed = 4_096
+/** About 2,000 kept copies have this many names. */
+const namesAtFullPace = 4_000
 /** A pull that takes longer keeps its grant only if a holder is still live. */
 const maxPullMs = 3_600_000
 
@@ -125,6 +127,11 @@ export class Grants {
   /** Whether another name for the image depends on its verdict. */
   isOriginal(image: BlobName): boolean {
     return this.#imports.originals.has(manifestKey(image))
+  }
+
+  /** The factor for the intervals of the scans of all images. Their share of the CPU time then stays the same on a node with very many. */
+  get scanSlowdown(): number {
+    return Math.max(1, this.#names.size / namesAtFullPace)
   }
 
   /** The images whose names the registry may learn, oldest first. */
@@ -267,8 +274,8 @@ export class Grants {
     const digests = new Set(blobs.map(({ digest }) => digest))
     const builds = this.#names
       .all()
-      .filter(({ pushMarkers }) => pushMarkers.some((digest) => digests.has(digest)))
       .filter((one) => one.provenance === 'built' || one.hasUnsourcedTop)
+      .filter(({ pushMarkers }) => pushMarkers.some((digest) => digests.has(digest)))
     for (const build of builds) this.#names.set(build.key, blobs.reduce(withLabels, build))
     return builds.some((build) => this.#names.get(build.key) !== build)
   }

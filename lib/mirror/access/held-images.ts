@@ -56,6 +56,8 @@ export class HeldImages {
   readonly #attemptedMs = createLru<string, number>(maxTracked)
   #round: HeldImage[] = []
   #nextRoundMs = Number.NEGATIVE_INFINITY
+  /** A new image starts the next round early, but not before this time. */
+  #earliestRoundMs = Number.NEGATIVE_INFINITY
   #nextReviewMs = Number.NEGATIVE_INFINITY
 
   constructor(options: HeldImagesOptions) {
@@ -70,7 +72,7 @@ export class HeldImages {
       // The holders may leave before this image's turn.
       if (grants.isProvisional(byDigest(image, image.digest))) void images.peers.learn(image, 'holders')
     }
-    if ('blobs' in change) this.#nextRoundMs = Number.NEGATIVE_INFINITY
+    if ('blobs' in change) this.#nextRoundMs = this.#earliestRoundMs
     if (change.type === 'image-deleted') this.#round = this.#round.filter((image) => grants.holds(image))
   }
 
@@ -82,8 +84,10 @@ export class HeldImages {
       await this.#options.endpoints.reviewAll()
     }
     if (nowMs >= this.#nextRoundMs) {
+      const { scanSlowdown } = this.#options.grants
       this.#round = this.#plan()
-      this.#nextRoundMs = nowMs + retryMs
+      this.#nextRoundMs = nowMs + retryMs * scanSlowdown
+      this.#earliestRoundMs = nowMs + stepIntervalMs * (scanSlowdown - 1)
     }
     const next = this.#round.find((image) => !this.#busy.has(image.registry) && this.#isDue(image))
     const index = next === undefined ? this.#round.length : this.#round.indexOf(next)

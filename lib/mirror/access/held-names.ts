@@ -26,6 +26,10 @@ export class HeldNames {
     this.#contentKeysOf = contentKeysOf
   }
 
+  get size(): number {
+    return this.#names.size
+  }
+
   /** @param key the name's `imageKey` */
   get(key: string): LocalImage | undefined {
     return this.#names.get(key)

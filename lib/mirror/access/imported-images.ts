@@ -23,6 +23,8 @@ import type { HeldImage } from './verdict.ts'
  */
 export type Provenance = 'imported' | 'staged' | 'built' | 'renamed' | 'pulled'
 
+const none = [] as const
+
 /** An image name in the local store. */
 export interface LocalImage extends HeldImage {
   /** Its `imageKey`. */
@@ -67,9 +69,9 @@ export function* localImages(change: StoreChange): Iterable<LocalImage> {
       key: imageKey(namespace, name),
       tag: parsed.tag,
       provenance: isStaged ? 'staged' : isPulled ? 'pulled' : isImported ? 'imported' : 'built',
-      sources: [],
+      sources: none,
       pushMarkers: pushMarkers(target, blobs),
-      platforms: isIndex ? children.map((child) => child.digest) : [],
+      platforms: isIndex ? children.map((child) => child.digest) : none,
       hasUnsourcedTop: false,
       stored,
     }

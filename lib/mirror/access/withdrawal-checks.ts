@@ -9,6 +9,7 @@ import { hostPlatform } from '../../base/system/host-platform.ts'
 import { upTo } from '../../base/system/within.ts'
 import type { Endpoints } from './endpoints.ts'
 import type { Evidence } from './evidence.ts'
+import { maxEntries } from './evidence-file.ts'
 import type { Grants } from './grants.ts'
 import { heldDigests } from './held-digests.ts'
 import type { InTurn } from './request-turns.ts'
@@ -37,7 +38,6 @@ const shareIntervalMs = 5_000
 const recheckMs = 2_000
 /** Limits the concurrent rechecks, and the images that are rechecked for one tag or repository. */
 const maxRechecks = 64
-const maxTracked = 8_192
 
 /** A pull causes a check by `digest` or by `name`. A `scheduled` one is by name too, and the other holders learn its time. */
 type CheckKind = 'digest' | 'name' | 'scheduled'
@@ -64,7 +64,7 @@ export interface WithdrawalChecksOptions {
   readonly inTurn: InTurn
   readonly evidence: Pick<Evidence, 'verdict'>
   readonly peers: Pick<SharedEvidence, 'learn'>
-  readonly grants: Pick<Grants, 'of' | 'pulledImages' | 'withheld'>
+  readonly grants: Pick<Grants, 'of' | 'pulledImages' | 'scanSlowdown' | 'withheld'>
   readonly catalog: Pick<CatalogService, 'hasLocal' | 'findHolders' | 'findTag' | 'builds'>
   /** Whether a container has recently used the build. By default, every build counts. */
   readonly isInUse?: ((image: HeldImage) => boolean) | undefined
@@ -82,9 +82,9 @@ export class WithdrawalChecks {
   /** By `manifestKey`. */
   readonly #running = new Map<string, Promise<boolean>>()
   /** By `manifestKey`. */
-  readonly #schedules = createLru<string, Schedule>(maxTracked)
+  readonly #schedules = createLru<string, Schedule>(maxEntries)
   /** By registry and `#groupOf`. */
-  readonly #pausedUntilMs = createLru<string, number>(maxTracked)
+  readonly #pausedUntilMs = createLru<string, number>(maxEntries)
   /** The keys of `#pausedUntilMs` whose scheduled check is running. */
   readonly #checking = new Set<string>()
   /** The repositories whose images are being rechecked after a refusal. */
@@ -121,11 +121,11 @@ export class WithdrawalChecks {
     const { withdrawals, grants, clock } = this.#options
     const nowMs = clock.monotonicMs()
     if (nowMs >= this.#nextShareMs) {
-      this.#nextShareMs = nowMs + shareIntervalMs
+      this.#nextShareMs = nowMs + shareIntervalMs * grants.scanSlowdown
       withdrawals.share()
     }
     if (nowMs >= this.#nextPlanMs) {
-      this.#nextPlanMs = nowMs + planIntervalMs
+      this.#nextPlanMs = nowMs + planIntervalMs * grants.scanSlowdown
       // Closed images come first. An image that keeps failing comes last, so that it delays no other.
       const due = (grants.pulledImages() ?? []).filter((image) => this.#isDue(image))
       due.sort((a, b) => this.#scheduleOf(a).dueMs - this.#scheduleOf(b).dueMs)

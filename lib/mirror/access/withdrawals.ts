@@ -8,11 +8,11 @@ import type { BlobName } from '../../base/core/lookup.ts'
 import type { Clock, Logger } from '../../base/core/ports.ts'
 import { isRegistryHost, isRepository, isTag } from '../../base/core/reference.ts'
 import { StateFile } from '../../base/system/state-file.ts'
+import { maxEntries } from './evidence-file.ts'
 import type { LocalImage } from './imported-images.ts'
 import { afterResponse, type ResponseState, type ResponseValue, stateOf } from './rules/latest-response.ts'
 import { type HeldImage, manifestKey } from './verdict.ts'
 
-const maxEntries = 8_192
 /** For this long after its start, a node may not know the holders of an image yet. */
 const startupMs = 300_000
 

@@ -5,7 +5,7 @@ import { isObject } from '../../base/core/is-object.ts'
 import type { Logger } from '../../base/core/ports.ts'
 import { StateFile } from '../../base/system/state-file.ts'
 
-export const maxNotes = 8_192
+export const maxNotes = 32_768
 
 export interface OwnNote extends TagName, TagNote {
   /** The tag for `served`, and otherwise the image's key in the store. After a rollback, 0.16.0 rejects the file without it. */
@@ -28,7 +28,7 @@ export interface SavedNotes {
 export function notesFile(dataDir: string, log: Logger): StateFile<SavedNotes> {
   const format = {
     what: 'notes on tags',
-    maxSizeBytes: maxNotes * 2_048,
+    maxSizeBytes: maxNotes * 1_024,
     encode({ sinceMs, notes }: SavedNotes) {
       const lists = Object.groupBy(notes, ({ kind }) => (kind === 'found' ? 'found' : 'notes'))
       return `${JSON.stringify({ version: 1, sinceMs, notes: [], ...lists })}\n`

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { affects } from '../../base/core/changes.ts'
+import { affects, Changes } from '../../base/core/changes.ts'
 import { type CatalogService, digestsOf, type TagName, type TagNote } from '../../base/core/cluster.ts'
 import type { StoreChange, StoreImage } from '../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../base/core/digest.ts'
@@ -72,12 +72,16 @@ export class TagNotes implements Service {
     // Version 0.8.0 may have two notes on one build.
     for (const note of notes.toSorted((a, b) => a.sequence - b.sequence))
       for (const known of [this.#notes, this.#saved]) known.set(buildKey(note, note.digest), note)
+    // A node with thousands of kept copies has as many early notes, so they are searched once for all changes.
+    const changes = new Changes()
     this.#unsubscribe = this.#options.catalog.onChanged((_, repositories) => {
-      for (const [key, { repository }] of this.#early)
-        if (affects(repositories, [repository])) this.#changed.add(key)
-      if (this.#changed.size === 0) return
+      if (this.#early.size + this.#changed.size === 0) return
+      changes.add(repositories)
       this.#timer ??= setTimeout(() => {
         this.#timer = undefined
+        const changed = changes.take()
+        for (const [key, { repository }] of this.#early)
+          if (affects(changed, [repository])) this.#changed.add(key)
         this.#publish()
       }, disputeDelayMs).unref()
     })

@@ -6,10 +6,14 @@ import { holdBlobs } from '../../../lib/adapters/stores/containerd/kept-blobs.ts
 import { recordsOf } from '../../../lib/adapters/stores/containerd/kept-copies.ts'
 import { createLease, createName } from '../../../lib/adapters/stores/containerd/records.ts'
 import { sourceLabel } from '../../../lib/base/core/image-labels.ts'
-import { type KeptCopy, keptName, keptNamespace } from '../../../lib/base/core/kept-image.ts'
+import {
+  defaultCopyLimit,
+  type KeptCopy,
+  keptName,
+  keptNamespace,
+} from '../../../lib/base/core/kept-image.ts'
 import { userIdOf } from '../../../lib/base/core/pods.ts'
 import { masksOf } from '../../../lib/images/keep/plan/masks.ts'
-import { maxCopies } from '../../../lib/images/keep/plan/space.ts'
 import { Evidence } from '../../../lib/mirror/access/evidence.ts'
 import { isServedByEndpoint } from '../../../lib/mirror/access/rules/verdict-basis.ts'
 import { byDigest } from '../../../lib/mirror/access/verdict.ts'
@@ -77,14 +81,14 @@ async function writeCopy(client: ContainerdClient, build: Build, atMs: number) {
   }
   const { lease, leaseLabels, labels } = recordsOf(copy)
   await createLease(client, keptNamespace, lease, leaseLabels)
-  await holdBlobs(client, lease, blobs, { target: digest, isRepair: false })
+  await holdBlobs(client, lease, blobs, { target: digest, isRepair: false, collectSoon() {} })
   for (const name of [build.name, keptName(copy)])
     await createName(client, keptNamespace, { name, labels, target: { digest, mediaType, size } })
 }
 
 /** Deploys the newest build of each application, and writes the copies of the earlier ones while Starling is stopped. */
 export async function startHistory(undo: AsyncDisposableStack, bin: string, builds: number) {
-  const nodes = Math.max(3, Math.floor((copies * builds) / maxCopies) + 1)
+  const nodes = Math.max(3, Math.floor((copies * builds) / defaultCopyLimit) + 1)
   const lab = await startKeepLab(undo, {
     nodes,
     started: 0,

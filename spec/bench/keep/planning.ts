@@ -1,6 +1,12 @@
 import { setImmediate as turn } from 'node:timers/promises'
 import { digestToBytes } from '../../../lib/base/core/digest.ts'
-import { type KeptCopy, keptName, keptNamespace, tagNameOf } from '../../../lib/base/core/kept-image.ts'
+import {
+  defaultCopyLimit,
+  type KeptCopy,
+  keptName,
+  keptNamespace,
+  tagNameOf,
+} from '../../../lib/base/core/kept-image.ts'
 import { keptStoreImage } from '../../../lib/base/core/store-view.ts'
 import { systemClock } from '../../../lib/base/system/clock.ts'
 import type { CatalogContext } from '../../../lib/cluster/catalog/context.ts'
@@ -13,7 +19,6 @@ import { createCatalogView } from '../../../lib/cluster/catalog/view.ts'
 import { keepCluster } from '../../../lib/images/keep/keep-facts.ts'
 import { marksOf } from '../../../lib/images/keep/plan/cluster.ts'
 import { LocalImages } from '../../../lib/images/keep/plan/local-images.ts'
-import { maxCopies } from '../../../lib/images/keep/plan/space.ts'
 import { KeepReconciler } from '../../../lib/images/keep/reconciler.ts'
 import { quiet } from '../../cluster/catalog/replica/catalog-node.ts'
 import { dayMs, policyOf } from '../../images/keep/histories/simulated-cluster.ts'
@@ -129,7 +134,7 @@ async function measure(ownCount: number) {
 
 export async function planning(): Promise<Table> {
   const rows = []
-  for (const ownCount of [100, 500, maxCopies]) rows.push(await measure(ownCount))
+  for (const ownCount of [100, 500, defaultCopyLimit]) rows.push(await measure(ownCount))
   return {
     part: 'planning',
     columns: ["the node's copies", 'short of a copy', 'longest block (CPU ms)'],

@@ -29,7 +29,14 @@ async function start(settings = 'keepUsed: {enabled: true}') {
   function after(minutes: number, changes: Partial<typeof facts> = {}) {
     Object.assign(facts, changes).nowMs += minutes * 60_000
     backlog.update()
-    const state = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [], backlog: backlog.state() }
+    const state = {
+      copies: 0,
+      maxCopies: 1,
+      usedBytes: 0,
+      budgetBytes: 0,
+      short: [],
+      backlog: backlog.state(),
+    }
     const view = keepView('self', state)
     return [view?.waiting, view?.missed, ...keepProblems(state).map(({ code }) => code)]
   }

@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { diskLimits } from '../../../lib/base/core/disk-space.ts'
-import { admit, excess, maxCopies, type Space } from '../../../lib/images/keep/plan/space.ts'
+import { admit, excess, type Space } from '../../../lib/images/keep/plan/space.ts'
 import type { SizedCopy } from '../../../lib/images/keep/plan/value.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
 
+const maxCopies = 20
 const ample: Space = {
+  maxCopies,
   disk: { sizeBytes: 1e12, freeBytes: 9e11 },
   limits: diskLimits(),
   budgetBytes: { use: 1e9, rule: 1e9 },
@@ -37,4 +39,18 @@ it('a node releases only the copies beyond that number', () => {
   const none = { urgent: [], overBudget: [], pressed: [] }
   assert.deepEqual(excess(full, ample), none)
   assert.deepEqual(excess([...full, newest], ample), { ...none, overBudget: [usedAt(1)] })
+})
+
+it('a blob takes disk space once, however many copies have it, and already while it is downloaded', () => {
+  // The disk has 100 bytes left for copies.
+  const space = { ...ample, disk: { sizeBytes: 1000, freeBytes: 300 } }
+  const withBlob = (second: number, seed: string, sizeBytes: number) => ({
+    ...usedAt(second),
+    blobs: [{ digest: fakeDigest(seed), sizeBytes }],
+  })
+  const held = [withBlob(2, 'shared', 200)]
+  assert.deepEqual(admit(withBlob(1, 'shared', 200), held, space), [])
+  const awaiting = { ...space, isStored: () => false }
+  const [added, arriving] = [withBlob(1, 'added', 60), [withBlob(2, 'arriving', 60)]]
+  assert.deepEqual([admit(added, arriving, space), admit(added, arriving, awaiting)], [[], undefined])
 })

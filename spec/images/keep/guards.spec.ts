@@ -43,6 +43,7 @@ const spaceAt = (percent: number, more: Partial<Space> = {}): Space => ({
   isStored: () => true,
   hasKubelet: true,
   isUseKnown: true,
+  maxCopies: 100,
   marginMs: 10,
   ...more,
 })

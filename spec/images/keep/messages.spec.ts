@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
 import {
   type KeptImage,
   keptCopyOf,
@@ -8,8 +9,16 @@ import {
   maxKeptTags,
   mergeKept,
 } from '../../../lib/base/core/kept-image.ts'
+import type { PeerId } from '../../../lib/base/core/peer-id.ts'
 import { parseStoredName } from '../../../lib/base/core/reference.ts'
-import { parseRequest, parseResponse, parseRules } from '../../../lib/images/keep/messages.ts'
+import {
+  parseRequest,
+  parseResponse,
+  parseRules,
+  requestSender,
+  responseMessage,
+} from '../../../lib/images/keep/messages.ts'
+import { keepResponses } from '../../../lib/images/keep/plan/placement.ts'
 import { fakeDigest } from '../../support/fake-cluster.ts'
 import { fc } from '../../support/fast-check.ts'
 
@@ -72,4 +81,31 @@ it('the largest record fits into a label of containerd', () => {
     reason: 'rule',
   }
   assert.ok((keptLabel + JSON.stringify(copy)).length <= 4096)
+})
+
+it('every response survives its message, and 0.16.0 reads the limit of copies as a lack of space', () => {
+  assert.deepEqual(keepResponses.map(responseMessage).map(parseResponse), keepResponses)
+  assert.equal(responseMessage('at-limit').response, 'full')
+})
+
+it('a peer gets eight requests at a time, which delay neither a confirmation nor another peer', async () => {
+  const { promise, resolve } = Promise.withResolvers<Uint8Array[]>()
+  const sent: string[] = []
+  const request = requestSender({
+    request(peerId) {
+      sent.push(peerId)
+      return promise
+    },
+  })
+  const [slow, other] = ['slow', 'other'] as [PeerId, PeerId]
+  const all = [
+    ...Array.from({ length: 20 }, () => request(slow, {})),
+    request(other, {}),
+    request(slow, {}, 2000),
+  ]
+  await setImmediate()
+  assert.deepEqual(sent.toSorted(), [other, ...Array(9).fill(slow)])
+  resolve([])
+  await Promise.all(all)
+  assert.equal(sent.length, 22)
 })

@@ -13,6 +13,7 @@ async function downloadsOf(
   t: TestContext,
   image: TestImage,
   { hidden, masked }: Record<string, string | undefined>,
+  priority = new PullPriority(quietPorts().clock, () => false),
 ) {
   const config = await layoutConfig(t, [{ name: 'unshared.test/secret:1', image }])
   const downloaded = fakeMirror(t, image)
@@ -29,7 +30,7 @@ async function downloadsOf(
   const writer = new CopyWriter({
     config: () => config,
     local,
-    priority: new PullPriority(quietPorts().clock, () => false),
+    priority,
     readManifest: (_, digest) => expectedBytes(image, digest),
     isOffered: (registry, digest) => registry !== copy.registry || digest !== hidden,
     isOnPeer: () => true,
@@ -59,4 +60,15 @@ it('a new copy gets a masked layer of another copy only through the mirror', asy
   const image = await buildImage({ seed: 'app', layers: [{ sizeBytes: 10 }] })
   const layer = image.layers[0]?.digest
   assert.deepEqual(await downloadsOf(t, image, { masked: layer }), [image.root.digest, layer])
+})
+
+it('a new copy pauses for running pulls only if it has to download a layer', async (t) => {
+  const image = await buildImage({ seed: 'app', layers: [{ sizeBytes: 10 }] })
+  const layer = image.layers[0]?.digest
+  const priority = new PullPriority(quietPorts().clock, () => false)
+  const { mock } = t.mock.method(priority, 'pausesCopies')
+  await downloadsOf(t, image, { masked: layer }, priority)
+  assert.equal(mock.callCount(), 0)
+  await downloadsOf(t, image, { hidden: layer }, priority)
+  assert.ok(mock.callCount() > 0)
 })

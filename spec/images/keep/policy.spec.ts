@@ -26,6 +26,7 @@ describe('the terms of a copy', () => {
     rules: keep,
     diskLimits: diskLimits(),
     awaitsRules: false,
+    maxCopies: 100,
     isExcluded: () => false,
     hasImports: () => false,
   }

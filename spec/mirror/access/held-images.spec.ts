@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { Grants } from '../../../lib/mirror/access/grants.ts'
 import { stepIntervalMs } from '../../../lib/mirror/access/held-images.ts'
 import { digestOf, startWorld, storeImage } from './access-world.ts'
+import { startGranting } from './granting-nodes.ts'
 
 describe('background classification of held images', () => {
   it('classifies one manifest per step, newest first, including images without a tag', async () => {
@@ -20,6 +22,26 @@ describe('background classification of held images', () => {
     const { held, isPublic } = await world.start({ holds: ['app:1', 'app:2', 'app:3'] })
     await world.run(stepIntervalMs)
     held.storeChanged({ type: 'image-put', image: storeImage('app:new'), blobs: [] })
+    await world.run(stepIntervalMs)
+    assert.equal(isPublic('app:new'), true)
+  })
+
+  it('scans less often on a node with very many names, and still classifies a new image within seconds', async (t) => {
+    const { grants } = (await startGranting(t)).node
+    const images = Array.from({ length: 12_000 }, (_, tag) => ({
+      ...storeImage('app:1'),
+      name: `a.io/app:${tag}`,
+    }))
+    assert.equal(grants.scanSlowdown, 1)
+    grants.storeChanged({ type: 'snapshot', images, blobs: [] })
+    const { scanSlowdown } = grants
+    t.mock.getter(Grants.prototype, 'scanSlowdown', () => scanSlowdown)
+    await using world = await startWorld(200)
+    const { held, isPublic } = await world.start({ holds: ['app:1'] })
+    await world.run(stepIntervalMs)
+    held.storeChanged({ type: 'image-put', image: storeImage('app:new'), blobs: [] })
+    await world.run(stepIntervalMs)
+    assert.equal(isPublic('app:new'), undefined)
     await world.run(stepIntervalMs)
     assert.equal(isPublic('app:new'), true)
   })

@@ -11,6 +11,7 @@ import {
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import type { Platform } from '../../../base/core/platform.ts'
+import { sharedText } from '../../../base/core/shared-list.ts'
 import {
   type ContainerMessage,
   type ContentInfoMessage,
@@ -110,11 +111,20 @@ export class ContainerdClient {
     return answer.namespaces.map((namespace) => namespace.name)
   }
 
-  /** @param filter an expression in containerd's filter syntax */
+  /**
+   * Containerd refuses to send a list of over 16 MiB, which 10,000 kept copies can reach. Such a list is read in sixteen parts, and
+   * then lacks the images whose digest is not SHA-256.
+   * @param filter an expression in containerd's filter syntax
+   */
   async images(namespace: string, filter?: string): Promise<readonly ImageMessage[]> {
-    const request = filter === undefined ? {} : { filters: [filter] }
-    const answer = await this.unary(this.#protocol.imageList, request, namespace, callBounds.listTimeoutMs)
-    return answer.images
+    const list = async (...conditions: readonly (string | undefined)[]) => {
+      const all = conditions.filter(Boolean).join()
+      const request = all === '' ? {} : { filters: [all] }
+      return (await this.unary(this.#protocol.imageList, request, namespace, callBounds.listTimeoutMs)).images
+    }
+    const whole = await list(filter).catch(ignoring(isTooLarge))
+    const part = (digit: string) => list(filter, `target.digest~="^sha256:${digit}"`)
+    return whole ?? (await Array.fromAsync('0123456789abcdef', part)).flat()
   }
 
   /** Returns undefined if the image does not exist. */
@@ -350,26 +360,20 @@ function metadataOf(namespace: string | undefined, lease?: string): Metadata {
 
 function toContentInfo(info: ContentInfoMessage): ContentInfo | undefined {
   if (!isDigest(info.digest) || !Number.isSafeInteger(info.size) || info.size < 0) return undefined
-  return { digest: info.digest, sizeBytes: info.size, labels: info.labels }
+  return { digest: sharedText(info.digest), sizeBytes: info.size, labels: info.labels }
 }
 
-export function isAlreadyStored(error: unknown): boolean {
-  return (error as Partial<ServiceError> | null)?.code === status.ALREADY_EXISTS
-}
+const hasCode = (code: status) => (error: unknown) => (error as Partial<ServiceError> | null)?.code === code
+export const isAlreadyStored = hasCode(status.ALREADY_EXISTS)
+export const isNotFound = hasCode(status.NOT_FOUND)
+export const isUnimplemented = hasCode(status.UNIMPLEMENTED)
+const isTooLarge = hasCode(status.RESOURCE_EXHAUSTED)
 
 /** Returns a rejection handler that ignores the expected gRPC errors. */
 export function ignoring(isExpected: (error: unknown) => boolean): (error: unknown) => undefined {
   return (error) => {
     if (!(error instanceof StarlingError && isExpected(error.cause))) throw error
   }
-}
-
-export function isNotFound(error: unknown): boolean {
-  return (error as Partial<ServiceError> | null)?.code === status.NOT_FOUND
-}
-
-export function isUnimplemented(error: unknown): boolean {
-  return (error as Partial<ServiceError> | null)?.code === status.UNIMPLEMENTED
 }
 
 /** Wraps a gRPC error in a one-line StarlingError. */

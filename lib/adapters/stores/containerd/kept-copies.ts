@@ -26,6 +26,10 @@ import { createLease, createName, deleteLease, deleteName } from './records.ts'
 /** The `keptId` on each name and lease of a copy. */
 const idLabel = 'starling.io/kept-id'
 
+const maxFilteredIds = 256
+/** A garbage collection blocks containerd's pulls, so the conversions of a base layer share one in this interval. */
+const sharedCollectionMs = 10_000
+
 /** The `KeptCopy.masks` of a copy with a discarded blob. */
 const outdatedMasks = 'outdated'
 
@@ -43,6 +47,7 @@ export class ContainerdCopies implements KeptStore {
   readonly #clients = new Set<ContainerdClient>()
   /** The copies that have a lease, but may have no name yet. */
   readonly #saving = new Set<string>()
+  #collection: NodeJS.Timeout | undefined
 
   constructor(socket: string) {
     this.#socket = socket
@@ -68,6 +73,7 @@ export class ContainerdCopies implements KeptStore {
         await holdBlobs(client, lease, blobs, {
           target: target.digest,
           isRepair: held?.masks === outdatedMasks,
+          collectSoon: () => this.#collectSoon(),
         }).catch(async (error) => {
           // The new lease of a converted copy may be the only one that has its manifest.
           if (held === undefined || !(isHeld || isRewritten))
@@ -84,7 +90,7 @@ export class ContainerdCopies implements KeptStore {
         const image = { name, labels, target: descriptor }
         if (!isRenewal || name !== keptName(copy)) await putName(client, image)
         else if (!(await updateName(client, image).then(() => true, ignoring(isNotFound)))) {
-          await deleteCopies(client, (other) => other === id)
+          await deleteCopies(client, (other) => other === id, [id])
           throw removedMeanwhile(copy)
         }
       }
@@ -93,9 +99,16 @@ export class ContainerdCopies implements KeptStore {
     }).finally(() => this.#saving.delete(id))
   }
 
+  #collectSoon(): void {
+    this.#collection ??= setTimeout(() => {
+      this.#collection = undefined
+      void this.#connected((client) => collectGarbage(client, namespace))
+    }, sharedCollectionMs).unref()
+  }
+
   release(images: readonly KeptImage[]): Promise<void> {
     const ids = new Set(images.map(keptId))
-    return this.#connected((client) => deleteCopies(client, (id) => ids.has(id)))
+    return this.#connected((client) => deleteCopies(client, (id) => ids.has(id), [...ids]))
   }
 
   discard(digest: Digest, copies: readonly KeptCopy[]): Promise<void> {
@@ -124,6 +137,7 @@ export class ContainerdCopies implements KeptStore {
   }
 
   close(): void {
+    clearTimeout(this.#collection)
     for (const client of this.#clients) client.close()
   }
 }
@@ -145,8 +159,14 @@ export async function hasCopies(socket: string): Promise<boolean> {
   return (await client.leases(namespace, idLabel)).length > 0
 }
 
-async function deleteCopies(client: ContainerdClient, isSelected: (id: string) => boolean): Promise<void> {
-  for (const { name, labels } of await client.images(namespace))
+/** @param ids if known, these spare a listing of all names, which has megabytes on a node with thousands of copies */
+async function deleteCopies(
+  client: ContainerdClient,
+  isSelected: (id: string) => boolean,
+  ids?: readonly string[],
+): Promise<void> {
+  const filter = ids && ids.length <= maxFilteredIds ? `labels."${idLabel}"~="${ids.join('|')}"` : undefined
+  for (const { name, labels } of await client.images(namespace, filter))
     if (isSelected(labels[idLabel] ?? '')) await deleteName(client, namespace, name)
   for (const lease of await client.leases(namespace, idLabel))
     if (isSelected(idOfLease(lease))) await deleteLease(client, namespace, lease)

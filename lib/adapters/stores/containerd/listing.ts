@@ -1,10 +1,12 @@
+import { hash } from 'node:crypto'
 import { forEachBounded } from '../../../base/core/bounded.ts'
 import type { StoreBlob, StoreImage } from '../../../base/core/content-store.ts'
 import { type Digest, isDigest } from '../../../base/core/digest.ts'
 import { StarlingError } from '../../../base/core/errors.ts'
 import { imageLabels } from '../../../base/core/image-labels.ts'
 import { treeBounds, walkImage } from '../../../base/core/image-tree.ts'
-import { keptCopyOf, keptNamespace } from '../../../base/core/kept-image.ts'
+import type { Labels } from '../../../base/core/image-writer.ts'
+import { type KeptCopy, keptCopyOf, keptNamespace } from '../../../base/core/kept-image.ts'
 import { isPageType } from '../../../base/core/media-types.ts'
 import { imageKey, keptStoreImage, type StoreView } from '../../../base/core/store-view.ts'
 import { isNotCreatedYet, listFolder } from '../content-folder.ts'
@@ -30,6 +32,7 @@ export function toStoreImage(
   namespace: string,
   image: ImageMessage,
   reported?: Pick<StoreView, 'images' | 'blobs'>,
+  recordOf = keptCopyOf,
 ): StoreImage | undefined {
   const target = image.target?.digest ?? ''
   if (!isDigest(target) || image.name === '' || image.name.length > listingBounds.maxNameLength)
@@ -40,7 +43,7 @@ export function toStoreImage(
   }
   if (namespace === keptNamespace) {
     // Without its record, a copy would look like an import.
-    const kept = keptCopyOf(image.labels)
+    const kept = recordOf(image.labels)
     return kept?.digest === target ? keptStoreImage(namespace, image.name, kept) : undefined
   }
   const importRecord = image.labels[imageLabels.importRecord]
@@ -65,11 +68,17 @@ export async function listStore(context: SessionContext, skipsKept = false): Pro
   const blobs = new Map<Digest, StoreBlob>()
   const masked: MaskedInfo[] = []
   let complete = true
+  // All names of a kept copy have the same labels, and share one record to save memory.
+  const records = new Map<string, KeptCopy | undefined>()
+  const recordOf = (labels: Labels) =>
+    records.getOrInsertComputed(hash('sha256', Object.entries(labels).sort().join()), () =>
+      keptCopyOf(labels),
+    )
   for (const namespace of context.namespaces) {
     if (skipsKept && namespace === keptNamespace) continue
     for (const message of await context.client.images(namespace)) {
       context.unused.delete(namespace)
-      const image = toStoreImage(namespace, message, context.view)
+      const image = toStoreImage(namespace, message, context.view, recordOf)
       if (image === undefined) context.metrics.count('starling_store_skipped_total', { reason: 'bad-image' })
       else if (images.length < listingBounds.maxImages) images.push(image)
       else complete = false

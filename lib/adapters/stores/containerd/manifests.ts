@@ -3,6 +3,7 @@ import type { Digest } from '../../../base/core/digest.ts'
 import { isIndexMediaType, type TreeNode } from '../../../base/core/image-tree.ts'
 import { parseManifest } from '../../../base/core/manifest.ts'
 import { maxManifestSizeBytes } from '../../../base/core/media-types.ts'
+import { sharedText } from '../../../base/core/shared-list.ts'
 import { matchesDigest, readSmallFile } from '../content-folder.ts'
 import { type ContainerdClient, isNotFound, toUnavailable } from './client.ts'
 import { fileDigestOf, type SessionContext } from './context.ts'
@@ -22,7 +23,8 @@ export async function manifestNode(context: SessionContext, blob: StoreBlob): Pr
       context.metrics.count('starling_store_skipped_total', { reason: 'wrong-digest' })
       return undefined
     }
-    parsed = parseManifest(bytes) ?? 'other'
+    const { mediaType, children = [] } = parseManifest(bytes) ?? {}
+    parsed = mediaType === undefined ? 'other' : { mediaType, children: children.map(sharedText) }
     context.manifests.set(blob.digest, parsed)
   }
   if (parsed === undefined || parsed === 'other') return { blob, index: false }

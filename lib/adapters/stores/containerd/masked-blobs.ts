@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto'
 import type { MaskTable } from '../../../base/core/content-store.ts'
 import { type Digest, digestHex, digestSizeBytes, isDigest } from '../../../base/core/digest.ts'
 import { keptNamespace } from '../../../base/core/kept-image.ts'
+import { sharedText } from '../../../base/core/shared-list.ts'
 import type { ContainerdClient, ContentInfo } from './client.ts'
 
 export const maskLabel = 'starling.io/kept-digest'
@@ -28,7 +29,7 @@ export function unmask(
 ): MaskedInfo | undefined {
   const real = namespace === keptNamespace ? labels[maskLabel] : undefined
   if (real === undefined || !isDigest(real) || sizeBytes < maskBytes) return undefined
-  return { digest: real, sizeBytes: sizeBytes - maskBytes, labels, storedAs: digest }
+  return { digest: sharedText(real), sizeBytes: sizeBytes - maskBytes, labels, storedAs: digest }
 }
 
 /** Looks up blobs by their real digests. @throws StarlingError STORE_UNAVAILABLE */

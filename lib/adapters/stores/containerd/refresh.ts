@@ -3,12 +3,16 @@ import type { StoreBlob } from '../../../base/core/content-store.ts'
 import type { Digest } from '../../../base/core/digest.ts'
 import { walkImage } from '../../../base/core/image-tree.ts'
 import { imageKey } from '../../../base/core/store-view.ts'
+import { differenceOf } from '../difference.ts'
 import { awaitManifests, type EmitChange, type SessionContext } from './context.ts'
 import { type Inspected, inspectNode } from './inspect.ts'
 import { listStore, toStoreImage } from './listing.ts'
 import { manifestNode } from './manifests.ts'
 
-/** Lists the entire store, and emits a snapshot if anything changed or `always` is set. */
+/** A snapshot makes every listener process the entire store, so smaller differences, such as those of a running pull, are emitted singly. */
+const maxChangedShare = 0.01
+
+/** Lists the entire store, and emits its differences. With `always`, it emits a snapshot instead. */
 export async function refreshAll(
   context: SessionContext,
   emit: EmitChange,
@@ -20,7 +24,9 @@ export async function refreshAll(
   if (!options.always && differences === 0) return
   context.log.debug({ images: images.length, blobs: blobs.length, differences }, 'the store was listed')
   if (!options.always) context.metrics.count('starling_store_audit_differences_total', {}, differences)
-  await emit({ type: 'snapshot', images, blobs })
+  if (options.always) return emit({ type: 'snapshot', images, blobs })
+  for (const change of differenceOf(context.view, images, blobs, maxChangedShare * blobs.length))
+    await emit(change)
 }
 
 /** The trees that one batch of work has already walked, by the digest of their root. */

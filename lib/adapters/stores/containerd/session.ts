@@ -55,7 +55,7 @@ export class Session {
     try {
       if (signal.aborted) return
       await refreshAll(this.#context, this.#emit, { always: true, onListed })
-      this.#later(this.#context.timing.settleDelayMs, () => void this.#queue.markAll())
+      this.#later(this.#context.timing.settleDelayMs, () => void this.audit(true))
       this.#checkHealth()
       if (ImageNamePoller.isNeeded(this.#context.version))
         this.#followNames(new ImageNamePoller(this.#context))

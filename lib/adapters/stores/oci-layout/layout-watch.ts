@@ -3,8 +3,8 @@ import type { StoreChange, StoreImage } from '../../../base/core/content-store.t
 import type { Digest } from '../../../base/core/digest.ts'
 import { describeError, StarlingError, systemErrorCode } from '../../../base/core/errors.ts'
 import type { StoreView } from '../../../base/core/store-view.ts'
+import { differenceOf } from '../difference.ts'
 import type { FollowedStoreOptions } from '../followed-store.ts'
-import { differenceOf } from './difference.ts'
 import { LayoutFolderWatch } from './folder-watch.ts'
 import { indexStamp, readIndex, readLayoutVersion } from './layout.ts'
 import { emptyScan, type Scan, scanBlobs } from './scan.ts'
@@ -85,7 +85,7 @@ export class LayoutWatch {
     const known = this.#scan
     this.#scan = await this.#scanSettled(known, first || audit)
     status(version, problem)
-    const changes = await differenceOf(view, this.#images, this.#scan)
+    const changes = differenceOf(view, this.#images, [...this.#scan.blobs.values()])
     const blobs = [...this.#scan.blobs.values()]
     const snapshot = { type: 'snapshot', images: this.#images, blobs } as const
     if (first) await emit(snapshot)

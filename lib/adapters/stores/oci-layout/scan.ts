@@ -63,17 +63,6 @@ export async function scanBlobs(
   return { blobs, manifests, truncated }
 }
 
-/** Returns the scanned blobs that are reachable from `target`. */
-export async function imageBlobs(scan: Scan, target: Digest): Promise<readonly StoreBlob[]> {
-  const tree = await walkImage(target, async (digest) => {
-    const blob = scan.blobs.get(digest)
-    const parsed = scan.manifests.get(digest)
-    const index = typeof parsed === 'object' && isIndexMediaType(parsed.mediaType)
-    return blob && { blob, index }
-  })
-  return tree.blobs
-}
-
 /** Returns `wrong` on a digest mismatch, and `other` if the blob is oversized or not a manifest. */
 async function readManifest(path: string, blob: StoreBlob): Promise<ParsedManifest | 'other' | 'wrong'> {
   if (blob.sizeBytes > maxManifestSizeBytes) return 'other'

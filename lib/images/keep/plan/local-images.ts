@@ -17,8 +17,9 @@ import {
 } from '../../../base/core/kept-image.ts'
 import type { BlobName } from '../../../base/core/lookup.ts'
 import { MultiMap } from '../../../base/core/multi-map.ts'
-import { addedBy, imageKey, StoreView } from '../../../base/core/store-view.ts'
+import { imageKey, StoreView } from '../../../base/core/store-view.ts'
 import { localImages } from '../../../mirror/access/imported-images.ts'
+import { changedBlobs } from './inputs.ts'
 import type { BlobOwners } from './space.ts'
 
 /** The kubelet detects new images every five minutes, and its `imageMinimumGCAge` of two minutes starts only then. */
@@ -49,7 +50,8 @@ export class LocalImages {
   /** An image layout records no times, so the first sighting of each target stands in. */
   readonly #sightedMs = new Map<Digest, number>()
   #report: UseReport = { current: [], started: [], collected: undefined, isPartial: true }
-  /** A cache, which `apply` drops. */
+  /** These two are caches, which `apply` drops. */
+  #keptBytes: number | undefined
   #own: ReadonlySet<Digest> | undefined
   /** Its value at the last `takeChanged`. */
   #takenOwn: ReadonlySet<Digest> = new Set()
@@ -57,16 +59,17 @@ export class LocalImages {
   /** The blobs whose state, names or use have changed. */
   readonly #changes = new Changes()
   #unresolved: readonly ImageUse[] = []
+  #firstUsed = new Set<Digest>()
 
   /** Reports a build as soon as a container uses it, because it may be gone by the next plan. */
   onFirstUse: ((build: LocalBuild) => void) | undefined
 
   /** Returns the names of the copies that have left the store. */
   apply(change: StoreChange): string[] {
-    const changed = this.#changedBy(change)
+    const changed = changedBlobs(this.#view, change)
     this.#changes.add(changed)
     this.#view.apply(change)
-    this.#own = undefined
+    this.#own = this.#keptBytes = undefined
     // A copy's parts are known only while its manifest is stored.
     for (const digest of changed ?? [])
       for (const { copy, namespace } of this.#byBlob.of(digest))
@@ -75,26 +78,13 @@ export class LocalImages {
     // Any namespace could run the import, so only those that still have a container remain users.
     if (change.type === 'image-put' && change.image.isImportEnded && this.#users.delete(change.image.target))
       this.#resolve(this.#report.current)
+    if (change.type === 'image-put' && !change.image.kept) this.#resolve(this.#unresolved)
     if (change.type === 'image-deleted' && this.#forget(change.name)) return [change.name]
     if (change.type !== 'snapshot') return []
     const before = this.copyNames()
     for (const name of before) this.#forget(name)
     for (const image of change.images) this.#index(image)
     return before.filter((name) => !this.#copies.has(name))
-  }
-
-  #changedBy(change: StoreChange): Digest[] | undefined {
-    if (change.type === 'snapshot') return undefined
-    if (change.type === 'blob-deleted') return [change.digest]
-    const { images, blobs } = addedBy(change)
-    const named = change.type === 'image-deleted' ? [change] : images
-    const former = named.flatMap(
-      ({ namespace, name }) => this.#view.images.get(imageKey(namespace, name)) ?? [],
-    )
-    return [
-      ...[...former, ...images].map(({ target }) => target),
-      ...blobs.flatMap((blob) => (this.#view.has(blob) ? [] : blob.digest)),
-    ]
   }
 
   #index({ namespace, name, kept }: Pick<StoreImage, 'namespace' | 'name' | 'kept'>): void {
@@ -129,6 +119,17 @@ export class LocalImages {
       ...blobs.values().flatMap((blob) => this.copiesWith(blob).map(({ digest }) => digest)),
       ...targets.values().filter((target) => !this.#view.reach([target]).isDisjointFrom(blobs)),
     ]
+  }
+
+  get hasFirstUsed(): boolean {
+    return this.#firstUsed.size > 0
+  }
+
+  /** The builds that have got their first container since the last call. */
+  takeFirstUsed(): ReadonlySet<Digest> {
+    const used = this.#firstUsed
+    this.#firstUsed = new Set()
+    return used
   }
 
   used(report: UseReport): void {
@@ -172,7 +173,10 @@ export class LocalImages {
 
   /** The size of the copies' distinct blobs. */
   keptBytes(): number {
-    return this.#byBlob.keys().reduce((sum, digest) => sum + (this.blob(digest)?.sizeBytes ?? 0), 0)
+    this.#keptBytes ??= this.#byBlob
+      .keys()
+      .reduce((sum, digest) => sum + (this.blob(digest)?.sizeBytes ?? 0), 0)
+    return this.#keptBytes
   }
 
   /** The blobs of the image that a name refers to. */
@@ -194,7 +198,7 @@ export class LocalImages {
       this.#changes.add(targets)
       for (const target of targets) {
         this.#addUser(target, use, present)
-        if (!this.#uses.has(target)) first.add(target)
+        if (!this.#uses.has(target)) for (const all of [first, this.#firstUsed]) all.add(target)
         const { sinceMs, lastUsedMs } = this.#uses.get(target) ?? use
         this.#uses.set(target, {
           sinceMs: Math.min(sinceMs, use.sinceMs),
@@ -269,6 +273,14 @@ export class LocalImages {
 
   copies(): KeptCopy[] {
     return [...this.#copies.values().map(({ copy }) => copy)]
+  }
+
+  /** Each copy's `keptName`, record and stored blobs. */
+  contents() {
+    return this.#copies.entries().map(([name, { copy, parts }]) => {
+      const blobs = parts.map((digest) => this.blob(digest)).filter((blob) => blob !== undefined)
+      return { name, copy, blobs }
+    })
   }
 
   /** The tags that name a copy in the store, sorted, and those that an image layout has for its own images. */

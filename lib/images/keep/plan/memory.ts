@@ -2,6 +2,7 @@
 
 import type { KeptImage } from '../../../base/core/kept-image.ts'
 import type { PeerId } from '../../../base/core/peer-id.ts'
+import type { Clock } from '../../../base/core/ports.ts'
 
 /** A keeper that restarts within 30 s announces its copies within this time, which still leaves time to replace one in a minute. */
 export const restartMs = 40_000
@@ -26,13 +27,22 @@ export interface ImageMemory {
   readonly releaseAtMs: number
 }
 
-interface Moment {
+export interface PlanMoment {
   readonly nowMs: number
   readonly wallMs: number
 }
 
+export const momentOf = (clock: Clock): PlanMoment => ({
+  nowMs: clock.monotonicMs(),
+  wallMs: Math.floor(clock.wallMs()),
+})
+
 /** A node knows nothing about the keepers that an image had before the node started, or before it heard of the image. */
-export function firstMemory({ sinceMs }: KeptImage, started: Moment, { nowMs, wallMs }: Moment): ImageMemory {
+export function firstMemory(
+  { sinceMs }: KeptImage,
+  started: PlanMoment,
+  { nowMs, wallMs }: PlanMoment,
+): ImageMemory {
   const waitsUntilMs = sinceMs < started.wallMs ? started.nowMs + restartMs : -Infinity
   const isNew = sinceMs >= Math.max(started.wallMs, wallMs - restartMs)
   return {

@@ -17,9 +17,18 @@ import type { KeepTerms } from './policy.ts'
  * - `accepted`: the node has the copy, or is getting it.
  * - `busy`: its queue is full, it is moving other copies away, or it waits for another node's download of the missing layers.
  * - `crowded`: the copy fits only in place of others.
+ * - `at-limit`: like `full`, but the node has its maximum number of copies.
  * - `declined`: its settings do not cover the image, or an operator has just removed it there.
  */
-export const keepResponses = ['accepted', 'busy', 'crowded', 'full', 'failed', 'declined'] as const
+export const keepResponses = [
+  'accepted',
+  'busy',
+  'crowded',
+  'full',
+  'at-limit',
+  'failed',
+  'declined',
+] as const
 export type KeepResponse = (typeof keepResponses)[number]
 
 /** After this many refusals, a search settles for a crowded node, or pauses. */
@@ -137,6 +146,11 @@ export class KeeperSearch {
     return nowMs < this.#paused.untilMs && nodes === this.#paused.nodes
   }
 
+  /** Whether a node has refused the copy in the current round. */
+  get wasRefused(): boolean {
+    return this.#left < refusalsPerRound
+  }
+
   get pausedUntilMs(): number {
     return this.#paused.untilMs
   }
@@ -157,14 +171,19 @@ export class KeeperSearch {
     const responses = new Set(this.#refusals.values())
     this.isExhausted = !responses.has('failed') || this.#pauses >= roundsAfterFailure
     if (responses.has('full')) this.shortage = 'no-space'
-    else if (responses.has('failed') || facts.blobs === undefined) this.shortage = 'incomplete'
+    else if (responses.has('at-limit')) this.shortage = 'copy-limit'
+    else if (facts.blobs === undefined) this.shortage = 'incomplete'
+    // This node has every blob, so one failure may come from a peer that is starting or overloaded.
+    else if (responses.has('failed')) this.shortage = this.isExhausted ? 'incomplete' : undefined
     else {
       const anywhere = candidatesFor({ ...facts, terms: { ...facts.terms, crossZones: true } })
       this.shortage = candidates.length < anywhere.length ? 'other-zones' : 'no-node'
     }
     if (untried === undefined) this.#refusals.clear()
     this.#left = refusalsPerRound
-    this.#paused = { untilMs: nowMs + backoffMs(this.#pauses++, pause), nodes: nodes.length }
+    // If every node is a keeper, only a new member can help.
+    const pauseMs = nodes.length === facts.keepers.length ? pause.maxMs : backoffMs(this.#pauses++, pause)
+    this.#paused = { untilMs: nowMs + pauseMs, nodes: nodes.length }
     return undefined
   }
 

@@ -17,6 +17,8 @@ export interface KeepPolicy {
   readonly used: KeepUsedConfig | undefined
   readonly rules: KeepConfig | undefined
   readonly diskLimits: DiskLimits
+  /** Limits the node's memory, and the time for which each of containerd's garbage collections blocks its pulls. */
+  readonly maxCopies: number
   /** The node has yet to learn the rules of its servers. */
   readonly awaitsRules: boolean
   /** Whether the image must not be shared, or has the copies of a declared import. */

@@ -6,9 +6,6 @@ import type { StoredBlob } from '../../../base/core/image-writer.ts'
 import type { KeepReason } from '../../../base/core/kept-image.ts'
 import { lesserThan, releaseOrder, type SizedCopy } from './value.ts'
 
-/** Limits a node's memory, and the time of one decision. */
-export const maxCopies = 2000
-
 /** The owners of a store's blobs, apart from kept copies. */
 export interface BlobOwners {
   /** The blobs of the images that the kubelet cannot collect. Keeping them takes no space. */
@@ -26,35 +23,27 @@ export interface Space extends BlobOwners {
   /** False before the first listing of the containers, and after a failed one. */
   readonly isUseKnown: boolean
   readonly budgetBytes: Readonly<Record<KeepReason, number>>
+  readonly maxCopies: number
   /** Two last uses within this time may both stand for an image that is running now. */
   readonly marginMs: number
 }
 
-/** Sums the sizes of distinct blobs. */
-class BlobSum {
-  bytes = 0
-  readonly #counts = new Map<Digest, number>()
-
-  add({ digest, sizeBytes }: StoredBlob, change: 1 | -1): void {
-    const before = this.#counts.get(digest) ?? 0
-    this.#counts.set(digest, before + change)
-    if (before === 0 || before + change === 0) this.bytes += change * sizeBytes
-  }
-}
-
 export function distinctBytes(blobs: Iterable<StoredBlob>): number {
-  const sum = new BlobSum()
-  for (const blob of blobs) sum.add(blob, 1)
-  return sum.bytes
+  const sizes = new Map(Array.from(blobs, ({ digest, sizeBytes }) => [digest, sizeBytes]))
+  return sizes.values().reduce((sum, bytes) => sum + bytes, 0)
 }
 
-/** The space that a changing set of copies takes. */
+/** The space that a changing set of copies takes. A blob counts once, however many copies have it. */
 class Ledger {
   /** The blobs that would be gone after a collection, if they were not kept. */
-  readonly lasting = new BlobSum()
+  lastingBytes = 0
   /** Those of them that no other image has even now. */
-  readonly exclusive = new BlobSum()
-  readonly #budgeted = { use: new BlobSum(), rule: new BlobSum() }
+  exclusiveBytes = 0
+  /** The blobs that have yet to be downloaded. */
+  #awaitedBytes = 0
+  readonly #budgetedBytes = { use: 0, rule: 0 }
+  /** The number of copies that have each blob. */
+  readonly #owners = new Map<Digest, Record<KeepReason, number>>()
   readonly #space: Space
   /** The disk usage without any copy, before and after a collection. */
   readonly #otherBytes: { readonly now: number; readonly collected: number }
@@ -63,21 +52,27 @@ class Ledger {
   constructor(holdings: readonly SizedCopy[], space: Space) {
     this.#space = space
     for (const holding of holdings) this.add(holding, 1)
-    const { disk, collectable, isStored } = space
-    const awaited = holdings.flatMap(({ blobs }) => blobs.filter(({ digest }) => !isStored(digest)))
-    const now = (disk ? disk.sizeBytes - disk.freeBytes : 0) - this.exclusive.bytes + distinctBytes(awaited)
+    const { disk, collectable } = space
+    const now = (disk ? disk.sizeBytes - disk.freeBytes : 0) - this.exclusiveBytes + this.#awaitedBytes
     // A snapshot is at least as large as its layer. A higher estimate could release copies too late.
     const collected = now - 2 * collectable.values().reduce((sum, bytes) => sum + bytes, 0)
     this.#otherBytes = { now, collected }
   }
 
-  add({ copy, blobs }: SizedCopy, change: 1 | -1): void {
+  add({ copy: { reason }, blobs }: SizedCopy, change: 1 | -1): void {
+    const { fixed, collectable, isStored } = this.#space
+    // Only a blob's first and last owner change a sum.
+    const edge = change === 1 ? 1 : 0
     this.#count += change
-    for (const blob of blobs) {
-      this.#budgeted[copy.reason].add(blob, change)
-      if (this.#space.fixed.has(blob.digest)) continue
-      this.lasting.add(blob, change)
-      if (!this.#space.collectable.has(blob.digest)) this.exclusive.add(blob, change)
+    for (const { digest, sizeBytes } of blobs) {
+      const owners = this.#owners.getOrInsert(digest, { use: 0, rule: 0 })
+      const bytes = change * sizeBytes
+      owners[reason] += change
+      if (owners[reason] === edge) this.#budgetedBytes[reason] += bytes
+      if (owners.use + owners.rule !== edge || fixed.has(digest)) continue
+      this.lastingBytes += bytes
+      if (!collectable.has(digest)) this.exclusiveBytes += bytes
+      if (!isStored(digest)) this.#awaitedBytes += bytes
     }
   }
 
@@ -88,7 +83,8 @@ class Ledger {
   }
 
   isWithinBudget(reason: KeepReason): boolean {
-    return this.#count <= maxCopies && this.#budgeted[reason].bytes <= this.#space.budgetBytes[reason]
+    const { maxCopies, budgetBytes } = this.#space
+    return this.#count <= maxCopies && this.#budgetedBytes[reason] <= budgetBytes[reason]
   }
 
   /** Removes the first of `order` until the rest fits, and then restores those that made no difference. Undefined if it never fits. */
@@ -117,7 +113,7 @@ export const isCritical = (disk: DiskUsage | undefined, { critical }: DiskLimits
 export function isDiskShort(holdings: readonly SizedCopy[], space: Space): boolean {
   if (isCritical(space.disk, space.limits)) return true
   const ledger = new Ledger(holdings, space)
-  return space.isUseKnown && ledger.limitBytes('release', 'collected') < Math.max(1, ledger.lasting.bytes)
+  return space.isUseKnown && ledger.limitBytes('release', 'collected') < Math.max(1, ledger.lastingBytes)
 }
 
 /**
@@ -131,18 +127,16 @@ export function admit(
   space: Space,
 ): SizedCopy[] | undefined {
   const ledger = new Ledger(holdings, space)
-  const maxLastingBytes = Math.max(ledger.lasting.bytes, ledger.limitBytes('admit', 'collected'))
-  const maxExclusiveBytes = Math.max(ledger.exclusive.bytes, ledger.limitBytes('write', 'now'))
-  const lesser = lesserThan(added, space.isUseKnown ? holdings : [], space.marginMs).filter(
+  const maxLastingBytes = Math.max(ledger.lastingBytes, ledger.limitBytes('admit', 'collected'))
+  const maxExclusiveBytes = Math.max(ledger.exclusiveBytes, ledger.limitBytes('write', 'now'))
+  const fits = () => ledger.isWithinBudget(added.copy.reason) && ledger.lastingBytes <= maxLastingBytes
+  ledger.add(added, 1)
+  const lesser = lesserThan(added, space.isUseKnown && !fits() ? holdings : [], space.marginMs).filter(
     ({ role, isUnsure, isPulled, isIrreplaceable }) =>
       role !== 'last' || !(isIrreplaceable || isPulled || isUnsure || added.isUnsure),
   )
-  ledger.add(added, 1)
-  const displaced = ledger.shrink(
-    lesser,
-    () => ledger.isWithinBudget(added.copy.reason) && ledger.lasting.bytes <= maxLastingBytes,
-  )
-  return ledger.exclusive.bytes <= maxExclusiveBytes ? displaced : undefined
+  const displaced = ledger.shrink(lesser, fits)
+  return ledger.exclusiveBytes <= maxExclusiveBytes ? displaced : undefined
 }
 
 /**
@@ -161,15 +155,14 @@ export function excess(
   const mayGo = ({ isPulled, role }: SizedCopy) => !isPulled || role !== 'last'
   const left = new Set(releaseOrder(holdings, space.marginMs).filter(mayGo))
   const ledger = new Ledger([...left], space)
-  const { lasting, exclusive } = ledger
   const take = (fits: () => boolean) =>
     (ledger.shrink([...left], fits) ?? []).filter((one) => left.delete(one))
-  const isBelow = (limit: keyof DiskLimits) => lasting.bytes <= ledger.limitBytes(limit, 'collected')
+  const isBelow = (limit: keyof DiskLimits) => ledger.lastingBytes <= ledger.limitBytes(limit, 'collected')
   const isPressed = !isBelow('release')
   // A running pull needs an unknown amount of space. On a critically full disk, the node therefore deletes copies down to the lower
   // limit `admit`, and not only until the disk is no longer critical.
   const urgent = isCritical(space.disk, space.limits)
-    ? take(() => exclusive.bytes <= ledger.limitBytes('admit', 'now'))
+    ? take(() => ledger.exclusiveBytes <= ledger.limitBytes('admit', 'now'))
     : []
   if (!space.isUseKnown) return { urgent, overBudget: [], pressed: [] }
   return {
@@ -192,6 +185,6 @@ export function excessForMasking(
   if (exposed.role !== 'last') return [exposed]
   const ledger = new Ledger(holdings, space)
   const redundant = releaseOrder(holdings, space.marginMs).filter(({ role }) => role !== 'last')
-  const fits = () => ledger.exclusive.bytes + neededBytes <= ledger.limitBytes('critical', 'now')
+  const fits = () => ledger.exclusiveBytes + neededBytes <= ledger.limitBytes('critical', 'now')
   return ledger.shrink(redundant, fits) ?? [exposed]
 }

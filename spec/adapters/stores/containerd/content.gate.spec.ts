@@ -95,6 +95,27 @@ describe('content of a real containerd', { skip: containerdAvailable() ?? false 
     assert.deepEqual(told.view.blobs.get(image.root.digest)?.sources, ['docker.io', 'registry.test'])
   })
 
+  it('is reported singly if an audit finds one change in a large store', async () => {
+    const image = await buildImage({ seed: 'large', layers: Array(110).fill({ sizeBytes: 50 }) })
+    await load('registry.test/large:1', image, 'large')
+    await containerd.collect()
+    const { store, told } = await follow({ namespaces: ['large'], timing: watchOnly })
+    await containerd.ctr(
+      '--namespace',
+      'large',
+      'content',
+      'label',
+      image.root.digest,
+      `${labelPrefix}docker.io=app`,
+    )
+    await store.audit()
+    assert.deepEqual(
+      told.changes.map(({ type }) => type),
+      ['snapshot', 'blob-put'],
+    )
+    assert.deepEqual(told.view.blobs.get(image.root.digest)?.sources, ['docker.io'])
+  })
+
   it('is reported before its image has a name', async () => {
     // The blob has no lease, so a collection that an earlier import has scheduled would delete it.
     await containerd.collect()

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import { ContainerdClient } from '../../../../lib/adapters/stores/containerd/client.ts'
 import { ContainerdCopies, recordsOf } from '../../../../lib/adapters/stores/containerd/kept-copies.ts'
+import { createName } from '../../../../lib/adapters/stores/containerd/records.ts'
 import { createContainerdStore } from '../../../../lib/adapters/stores/containerd/store.ts'
 import { type KeptCopy, keptName, keptNamespace } from '../../../../lib/base/core/kept-image.ts'
 import { imageKey, StoreView } from '../../../../lib/base/core/store-view.ts'
@@ -13,7 +14,7 @@ import { keptObjects } from '../../../integration/keep-lab.ts'
 import { containerdAvailable, startContainerd } from '../../../support/containerd.ts'
 import { containerdReleases } from '../../../support/containerd-release.ts'
 import { eventually } from '../../../support/eventually.ts'
-import { recordingMetrics } from '../../../support/fake-cluster.ts'
+import { fakeDigest, recordingMetrics } from '../../../support/fake-cluster.ts'
 import { writeOciArchive } from '../../../support/oci-files.ts'
 import { buildImage, type TestBlob } from '../../../support/oci-image.ts'
 import { tempFolder } from '../../../support/temp-folder.ts'
@@ -113,6 +114,49 @@ for (const release of containerdAvailable() ? [] : await containerdReleases()) {
     assert.deepEqual(await keptObjects({ containerd }), names)
   })
 }
+
+it('the copies that mask a common layer share one later collection, which removes its readable form', {
+  skip: containerdAvailable(),
+}, async (t) => {
+  await using undo = new AsyncDisposableStack()
+  const containerd = await startContainerd({ dir: undo.use(await tempFolder('kept')).path })
+  undo.defer(() => containerd.kill())
+  const store = new ContainerdCopies(containerd.socket)
+  const copies = ['a', 'b', 'c'].map((repository) => ({ ...copy, repository }))
+  for (const one of copies) await store.save(one, downloaded)
+  const layer = image.layers[0]?.digest
+  const blobs = downloaded.blobs.map((blob) => ({ ...blob, isMasked: blob.digest === layer, isCommon: true }))
+  const { mock } = t.mock.method(ContainerdClient.prototype, 'change')
+  const collections = () =>
+    mock.calls.filter(({ arguments: [, request] }) => 'sync' in request && request.sync)
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  for (const one of copies) await store.save({ ...one, masks: 'layer' }, { ...downloaded, blobs })
+  assert.equal(collections().length, 0)
+  t.mock.timers.tick(10_000)
+  t.mock.timers.reset()
+  await eventually(() => collections().length > 0)
+  await Promise.all(collections().map(({ result }) => result))
+  assert.deepEqual([collections().length, await wrongBlobs(containerd, image)], [1, [layer]])
+})
+
+it('a list of names beyond the size limit of gRPC is read completely', {
+  skip: containerdAvailable(),
+}, async () => {
+  await using undo = new AsyncDisposableStack()
+  const containerd = await startContainerd({ dir: undo.use(await tempFolder('kept')).path })
+  undo.defer(() => containerd.kill())
+  using client = new ContainerdClient(containerd.socket)
+  // Each name has 1 MiB of labels.
+  const labels = Object.fromEntries(Array.from({ length: 256 }, (_, key) => [key, 'x'.repeat(4090)]))
+  const names = Array.from({ length: 20 }, (_, index) => `r.test/app:${index}`)
+  for (const name of names)
+    await createName(client, keptNamespace, {
+      name,
+      labels,
+      target: { mediaType, digest: fakeDigest(name), size: 1 },
+    })
+  assert.deepEqual((await client.images(keptNamespace)).map(({ name }) => name).sort(), names.sort())
+})
 
 it('the store follows each form of a copy, and neither kind of audit finds a difference', {
   skip: containerdAvailable(),

@@ -2,6 +2,7 @@ import { setImmediate } from 'node:timers/promises'
 import { parseConfig } from '../../../../lib/base/config/config-file.ts'
 import type { StoreBlob, StoreImage } from '../../../../lib/base/core/content-store.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
+import { defaultCopyLimit } from '../../../../lib/base/core/kept-image.ts'
 import type { KeepCluster } from '../../../../lib/images/keep/plan/cluster.ts'
 import type { KeepPolicy } from '../../../../lib/images/keep/plan/policy.ts'
 import { fakeDigest } from '../../../support/fake-cluster.ts'
@@ -17,6 +18,7 @@ export function policyOf(yaml: string): KeepPolicy {
     used: config.keepUsed,
     rules: config.keep,
     diskLimits,
+    maxCopies: defaultCopyLimit,
     awaitsRules: false,
     isExcluded: () => false,
     hasImports: () => false,
@@ -36,6 +38,8 @@ export class SimulatedCluster {
   deliver = (): Promise<unknown> => Promise.resolve()
   /** Every copy waits for it. */
   write: Promise<unknown> | undefined
+  /** Every change of an existing copy waits for it. */
+  rewrite: Promise<unknown> | undefined
   hasChanged = true
   isRegistryUp = true
   /** The registry fails only for these repositories. */

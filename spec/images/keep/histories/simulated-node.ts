@@ -44,6 +44,7 @@ export interface Surroundings {
   readonly policy: KeepPolicy
   readonly transfer: Promise<unknown>
   readonly write: Promise<unknown> | undefined
+  readonly rewrite: Promise<unknown> | undefined
   readonly isRegistryUp: boolean
   readonly failing: ReadonlySet<string>
   readonly isPrivate: boolean
@@ -272,6 +273,7 @@ export class SimulatedNode {
         save: async (copy, tags) => {
           if (!this.stored.has(copy.digest)) await cluster.transfer
           if (cluster.write) await cluster.write
+          if (cluster.rewrite && this.copies.has(keptName(copy))) await cluster.rewrite
           this.#save(copy, tags())
         },
         release: async (copies) => {

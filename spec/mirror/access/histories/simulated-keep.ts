@@ -2,6 +2,7 @@ import type { NodeConfig } from '../../../../lib/base/core/config.ts'
 import type { Digest } from '../../../../lib/base/core/digest.ts'
 import { diskLimits } from '../../../../lib/base/core/disk-space.ts'
 import type { KeptImage } from '../../../../lib/base/core/kept-image.ts'
+import { defaultCopyLimit } from '../../../../lib/base/core/kept-image.ts'
 import type { BlobName } from '../../../../lib/base/core/lookup.ts'
 import type { PeerId } from '../../../../lib/base/core/peer-id.ts'
 import type { Clock } from '../../../../lib/base/core/ports.ts'
@@ -40,6 +41,7 @@ export function simulatedKeep({
     used: config.keepUsed,
     rules: undefined,
     awaitsRules: false,
+    maxCopies: defaultCopyLimit,
     ...imageTests(config, [], () => false),
   }
   const readerOf = (image: KeptImage) => (digest: Digest) => read({ ...image, digest })

@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { differenceOf } from '../../../../lib/adapters/stores/oci-layout/difference.ts'
-import type { Scan } from '../../../../lib/adapters/stores/oci-layout/scan.ts'
-import type { StoreBlob, StoreImage } from '../../../../lib/base/core/content-store.ts'
-import type { Digest } from '../../../../lib/base/core/digest.ts'
-import type { ParsedManifest } from '../../../../lib/base/core/manifest.ts'
-import { StoreView } from '../../../../lib/base/core/store-view.ts'
-import { fc } from '../../../support/fast-check.ts'
+import { differenceOf } from '../../../lib/adapters/stores/difference.ts'
+import type { StoreBlob, StoreImage } from '../../../lib/base/core/content-store.ts'
+import type { Digest } from '../../../lib/base/core/digest.ts'
+import { StoreView } from '../../../lib/base/core/store-view.ts'
+import { fc } from '../../support/fast-check.ts'
 
-const manifestType = 'application/vnd.oci.image.manifest.v1+json'
 const digests = Array.from({ length: 8 }, (_, index) => `sha256:${String(index).repeat(64)}` as Digest)
 const plain = { noNullPrototype: true } as const
 const states = fc.record({
@@ -37,14 +34,6 @@ const states = fc.record({
   ),
 })
 
-function scanOf(blobs: readonly StoreBlob[]): Scan {
-  const manifests = new Map<Digest, ParsedManifest>()
-  for (const { digest, children } of blobs) {
-    if (children !== undefined) manifests.set(digest, { mediaType: manifestType, children })
-  }
-  return { blobs: new Map(blobs.map((blob) => [blob.digest, blob])), manifests, truncated: false }
-}
-
 function viewOf(state: { images: readonly StoreImage[]; blobs: readonly StoreBlob[] }): StoreView {
   const view = new StoreView()
   view.apply({ type: 'snapshot', ...state })
@@ -54,15 +43,15 @@ function viewOf(state: { images: readonly StoreImage[]; blobs: readonly StoreBlo
 describe('differenceOf', () => {
   it('transforms any state into any other, and is empty for equal states', async () => {
     await fc.assert(
-      fc.property(states, states, async (told, found) => {
+      fc.property(states, states, (told, found) => {
         const view = viewOf(told)
-        for (const change of await differenceOf(view, found.images, scanOf(found.blobs))) view.apply(change)
+        for (const change of differenceOf(view, found.images, found.blobs)) view.apply(change)
         const expected = viewOf(found)
         const sorted = (map: ReadonlyMap<string, unknown>): unknown[] =>
           [...map].sort(([a], [b]) => (a < b ? -1 : 1))
         assert.deepEqual(sorted(view.images), sorted(expected.images))
         assert.deepEqual(sorted(view.blobs), sorted(expected.blobs))
-        assert.deepEqual(await differenceOf(view, found.images, scanOf(found.blobs)), [])
+        assert.deepEqual(differenceOf(view, found.images, found.blobs), [])
       }),
     )
   })
