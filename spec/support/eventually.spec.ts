@@ -17,12 +17,12 @@ test('repeatUntil fails on a bad round, even if the next one would pass', async 
   await assert.rejects(repeatUntil(round), { code: 'ERR_ASSERTION' })
 })
 
-test('eventually does not count the excluded time, but ends after the overrun', async () => {
+test('eventually does not count the excluded time', async () => {
   let rounds = 0
   const excludedMs = () => 2 * performance.now()
   assert.ok(await eventually(() => ++rounds >= 3, { timeoutMs: 0, excludedMs }))
   await assert.rejects(
-    eventually(() => false, { timeoutMs: 0, overrunMs: 0, excludedMs }),
+    eventually(() => false, { timeoutMs: 0, excludedMs: () => 60_000 }),
     WaitTimeoutError,
   )
 })

@@ -20,7 +20,7 @@ interface WaitOptions {
   readonly what?: string
   /** How long after the timeout a running check counts as hung. */
   readonly overrunMs?: number
-  /** A growing time that does not count toward the timeout, such as a process's `starvedMs`. The wait still ends after the overrun. */
+  /** A growing time that does not count toward the timeout, such as a process's `starvedMs`. */
   readonly excludedMs?: () => number
 }
 
@@ -43,14 +43,12 @@ export async function eventually<T>(
   const { timeoutMs = 10_000, intervalMs = 20, what = describeCheck(check) } = options
   const { overrunMs = Math.max(timeoutMs, minOverrunMs), excludedMs = () => 0 } = options
   const hung = Promise.withResolvers<never>()
-  using _timer = setTimeout(
+  using hangTimer = setTimeout(
     () => hung.reject(new Error('the check did not return')),
     timeoutMs + overrunMs,
   ).unref()
   const startedMs = performance.now()
   const deadline = startedMs + timeoutMs - excludedMs()
-  const isOver = () =>
-    performance.now() - excludedMs() >= deadline || performance.now() >= startedMs + timeoutMs + overrunMs
   let reason: unknown
   for (;;) {
     try {
@@ -60,7 +58,9 @@ export async function eventually<T>(
     } catch (error) {
       reason = error
     }
-    if (isOver()) throw new WaitTimeoutError(timeoutMs, what, reason)
+    if (performance.now() - excludedMs() >= deadline) throw new WaitTimeoutError(timeoutMs, what, reason)
+    // Only the excluded time lets a wait continue beyond its timeout.
+    if (performance.now() >= startedMs + timeoutMs) hangTimer.refresh()
     const pauseMs = Math.min((performance.now() - startedMs) / 20, 5 * intervalMs, 100)
     await delay(Math.max(intervalMs, pauseMs))
   }
