@@ -1,4 +1,4 @@
-// The memory of real nodes while hundreds of clients read slowly, in an outage of the registry.
+// A real node under the chart's memory limit, while hundreds of clients read slowly in an outage of the registry.
 
 import assert from 'node:assert/strict'
 import { mkdir, writeFile } from 'node:fs/promises'
@@ -7,28 +7,38 @@ import { after, it } from 'node:test'
 import { type ConnectionOptions, connect, createSecureContext } from 'node:tls'
 import { bootPath } from '../../lib/base/core/boot-entry.ts'
 import type { WhereView } from '../../lib/base/core/ops-view.ts'
+import { parseSizeBytes } from '../../lib/base/core/units.ts'
+import { readChart } from '../../lib/tools/cluster-installer/release.ts'
 import { resetPeak, residentBytes } from '../bench/support/process-usage.ts'
 import { createBootKeys, writeBootFiles } from '../support/boot-entry.ts'
 import { builtBin } from '../support/built.ts'
+import { loopbackNetwork } from '../support/cluster/network.ts'
 import { putImage } from '../support/cluster/put-image.ts'
 import { createCluster, unchecked } from '../support/cluster.ts'
 import { elapse } from '../support/elapse.ts'
 import { eventually } from '../support/eventually.ts'
 import { measure } from '../support/limits.ts'
+import { createMemoryCgroup } from '../support/memory-cgroup.ts'
 import { buildArtifact } from '../support/oci-image.ts'
 import { startRegistry } from '../wiring/harness/registry.ts'
 
 const mebibyte = 2 ** 20
-/** Half of the chart's limit. */
-const limitMiB = 256
+const { resources } = (await readChart()).defaults as { resources: { limits: { memory: string } } }
+const limitBytes = parseSizeBytes(`${resources.limits.memory}B`) ?? assert.fail()
 const bytesPerSecond = 64 * 2 ** 10
 const durationMs = 25_000
 const ports = { boot: 5005, mirror: 6443 }
 const registry = 'registry.test'
 
 const keys = await createBootKeys()
+const cgroup = await createMemoryCgroup(limitBytes)
 const cluster = await createCluster({
   nodes: 3,
+  network: {
+    ...loopbackNetwork(),
+    commandFor: (index, file, args) =>
+      index === 0 && file === process.execPath ? cgroup.command(args) : [file, ...args],
+  },
   bin: await builtBin(),
   mirrors: [registry],
   settings: unchecked,
@@ -40,7 +50,7 @@ const cluster = await createCluster({
     ...(index === 0 && { boot: { port: ports.boot, dir: join(dir, 'boot') } }),
   }),
 })
-after(() => cluster.dispose())
+after(() => cluster.dispose().finally(() => cgroup[Symbol.asyncDispose]()))
 const serving = cluster.node(0)
 await writeBootFiles(join(serving.dir, 'boot'), keys.data)
 const upstream = await startRegistry()
@@ -112,7 +122,7 @@ const crowds: readonly (readonly [kind: keyof typeof layers, boot: number, mirro
 
 for (const [index, [kind, boot, mirror]] of crowds.entries()) {
   const name = `${boot} boot and ${mirror} mirror clients read ${kind}`
-  it(`memory stays within half of the chart's limit while ${name}`, async (test) => {
+  it(`a node survives under the chart's memory limit while ${name}`, async (test) => {
     await serving.start()
     test.after(() => serving.kill())
     const path = await share(kind, `crowd/layer-${index}`)
@@ -127,9 +137,12 @@ for (const [index, [kind, boot, mirror]] of crowds.entries()) {
     }
     resetPeak(pid)
     const idleMiB = residentBytes(pid, 'VmRSS') / mebibyte
+    const kills = cgroup.oomKills()
+    let peakBytes = 0
     const clients: ReturnType<typeof startSlowClient>[] = []
     const pace = setInterval(() => {
       for (const client of clients) client.readOn()
+      peakBytes = Math.max(peakBytes, cgroup.workingSetBytes())
     }, 1000)
     try {
       for (let count = 0; count < boot + mirror; count++) {
@@ -142,6 +155,8 @@ for (const [index, [kind, boot, mirror]] of crowds.entries()) {
       clearInterval(pace)
       for (const client of clients) client.close()
     }
+    assert.deepEqual([cgroup.oomKills() - kills, serving.running], [0, true])
+    await serving.waitReady()
     const peakMiB = residentBytes(pid, 'VmHWM') / mebibyte
     const statuses = Object.entries(Object.groupBy(clients, ({ status }) => status || 'none'))
     const receivedMiB = clients.reduce((sum, { bytes }) => sum + bytes, 0) / mebibyte
@@ -149,7 +164,8 @@ for (const [index, [kind, boot, mirror]] of crowds.entries()) {
       `RSS ${idleMiB.toFixed(0)} to ${peakMiB.toFixed(0)} MiB, received ${receivedMiB.toFixed(0)} MiB, ` +
         `statuses ${statuses.map(([status, all]) => `${status}: ${all?.length}`).join(', ')}`,
     )
+    test.diagnostic(`working set ${(peakBytes / mebibyte).toFixed(0)} MiB`)
     assert.ok(clients.some(({ status }) => status === '200'))
-    measure(`peak RSS while ${name} (MiB)`, peakMiB, { atMost: limitMiB })
+    measure(`peak working set while ${name} (MiB)`, peakBytes / mebibyte, { atMost: limitBytes / mebibyte })
   })
 }

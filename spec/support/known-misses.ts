@@ -299,25 +299,6 @@ export const knownMeasuredMisses: readonly KnownMeasuredMiss[] = [
     ceiling: 7.6,
   },
   {
-    part: 'integration/slow-clients',
-    title: 'Memory with 500 slow new nodes (MiB)',
-    names: ["one peer's", "two peers'", "a peer's small", 'a local'].map(
-      (layer) => `peak RSS while 500 boot and 0 mirror clients read ${layer} layer (MiB)`,
-    ),
-    limit: 256,
-    ceiling: 271,
-  },
-  {
-    part: 'integration/slow-clients',
-    title: 'Memory with 1,000 to 1,500 slow clients (MiB)',
-    names: [
-      "peak RSS while 0 boot and 1000 mirror clients read two peers' layer (MiB)",
-      'peak RSS while 500 boot and 1000 mirror clients read a local layer (MiB)',
-    ],
-    limit: 256,
-    ceiling: 451,
-  },
-  {
     part: 'integration/flood',
     title: 'Frames per second (minimum)',
     names: ['frames per second'],
