@@ -4,7 +4,6 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { type DiskUsage, exceededDisk, spareBytes } from '../../base/core/disk-space.ts'
 import { StarlingError } from '../../base/core/errors.ts'
-import type { ImageWriter } from '../../base/core/image-writer.ts'
 
 const intervalMs = 20
 /** A stream is measured again after this many bytes. */
@@ -57,22 +56,5 @@ export function limitStreams(measure: MeasureDisk, maxDiskPercent: number, error
       if (leftBytes < 0) throw error()
       yield chunk
     }
-  }
-}
-
-/** Returns a writer whose blobs pass through `limited`. A failed transaction removes them. */
-export function limitWriter(writer: ImageWriter, limited: ReturnType<typeof limitStreams>): ImageWriter {
-  return {
-    ...writer,
-    async begin() {
-      const transaction = await writer.begin()
-      return {
-        addBlob: (source) => transaction.addBlob(limited(source)),
-        sizeOf: (digest) => transaction.sizeOf(digest),
-        readSmall: (digest) => transaction.readSmall(digest),
-        publish: (blobs, images) => transaction.publish(blobs, images),
-        close: () => transaction.close(),
-      }
-    },
   }
 }

@@ -62,7 +62,8 @@ export class IngestFolder {
   async downloads(): Promise<ListedDownload[]> {
     const found: ListedDownload[] = []
     const ingests = join(this.contentPath, 'ingest')
-    const add = (id: string, data: Stats | undefined, updated: Stats | undefined) => {
+    const filesOf = (id: string) => [`${ingests}/${id}/data`, attemptFileIn(`${ingests}/${id}`)]
+    const add = (id: string, [data, updated]: readonly (Stats | undefined)[]) => {
       const known = this.#known.get(id)
       if (known?.sizeBytes === undefined || known.digest === 'none' || data === undefined) return
       known.isListed = true
@@ -73,12 +74,18 @@ export class IngestFolder {
     const unlisted: string[] = []
     for (const id of await this.#list())
       if (this.#known.get(id)?.isListed !== true) unlisted.push(id)
-      else add(id, restat(`${ingests}/${id}/data`), restat(`${ingests}/${id}/updatedat`))
+      else
+        add(
+          id,
+          filesOf(id).map((path) => restat(path)),
+        )
     await forEachBounded(unlisted, readConcurrency, async (id) => {
       if ((await this.#digestOf(id)) === 'none') return
-      const files = [statOf(`${ingests}/${id}/data`), statOf(`${ingests}/${id}/updatedat`)] as const
-      const [data, updated] = await Promise.all([...files, this.#sizeOf(id)])
-      add(id, data, updated)
+      const [files] = await Promise.all([
+        Promise.all(filesOf(id).map((path) => statOf(path))),
+        this.#sizeOf(id),
+      ])
+      add(id, files)
     })
     return found.slice(0, maxListed)
   }
@@ -249,7 +256,7 @@ class IngestFile implements GrowingBlob {
         return { state: 'done', reachedBytes: size, sizeBytes: size }
     }
     const isAbandoned = () =>
-      this.attemptMs !== undefined && (restat(`${dirname(path)}/updatedat`)?.mtimeMs ?? 0) > this.attemptMs
+      this.attemptMs !== undefined && (restat(attemptFileIn(dirname(path)))?.mtimeMs ?? 0) > this.attemptMs
     const isGone = stats.nlink === 0 || isCut || (!hasGrown && isAbandoned())
     return { state: isGone ? 'gone' : 'open', reachedBytes: size, sizeBytes }
   }
@@ -282,8 +289,10 @@ async function openIfExists(path: string): Promise<FileHandle | undefined> {
  * Containerd writes `updatedat` when it creates an ingest, and when it closes one without committing it. A cancelled
  * pull can leave its ingest in place for a day, so that write is the only sign of the cancellation.
  */
+const attemptFileIn = (ingestDir: string) => `${ingestDir}/updatedat`
+
 async function attemptOf(dataPath: string): Promise<number | undefined> {
-  return (await statOf(join(dirname(dataPath), 'updatedat')))?.mtimeMs
+  return (await statOf(attemptFileIn(dirname(dataPath))))?.mtimeMs
 }
 
 const statOf = (path: string) => stat(path).catch(ignoreAbsent)

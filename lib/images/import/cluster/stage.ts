@@ -21,7 +21,7 @@ import {
   parseReference,
   parseStoredName,
 } from '../../../base/core/reference.ts'
-import { limitStreams, limitWriter } from '../../copies/disk-guard.ts'
+import { limitStreams } from '../../copies/disk-guard.ts'
 import type { NewBuild } from '../desired/placement.ts'
 import { stagedTag } from '../name-plan.ts'
 import { notSharedError } from '../sharing.ts'
@@ -54,7 +54,7 @@ export function stagingPlan(config: NodeConfig, id: string, builds: NewBuild[]):
   }
 }
 
-/** Returns a writer that fails with DISK_FULL before its blobs raise the disk usage too far. */
+/** Returns a writer that fails with DISK_FULL before its blobs raise the disk usage too far. A failed transaction removes them. */
 export function withinDiskLimit(
   writer: ImageWriter,
   node: string,
@@ -67,7 +67,20 @@ export function withinDiskLimit(
       `the archive would raise disk usage on ${node} above ${maxDiskPercent}%, so nothing was imported`,
       { hint: 'free disk space, select another node with --node, or raise --max-disk' },
     )
-  return limitWriter(writer, limitStreams(disk, maxDiskPercent, error))
+  const limited = limitStreams(disk, maxDiskPercent, error)
+  return {
+    ...writer,
+    async begin() {
+      const transaction = await writer.begin()
+      return {
+        addBlob: (source) => transaction.addBlob(limited(source)),
+        sizeOf: (digest) => transaction.sizeOf(digest),
+        readSmall: (digest) => transaction.readSmall(digest),
+        publish: (blobs, images) => transaction.publish(blobs, images),
+        close: () => transaction.close(),
+      }
+    },
+  }
 }
 
 /** Deletes the names that this run has staged, and the expired ones of other runs. */
