@@ -89,7 +89,7 @@ export async function assertCopies(
     const extraBytes = sent - copies * blob.size
     assert.ok(
       extraBytes >= 0 && extraBytes <= (blob === image.config ? 0 : sampleBytes),
-      `the registry sent ${(sent / blob.size).toFixed(2)} copies instead of ${copies} of a blob of ${reference} (${blob.size} bytes)`,
+      `the registry sent ${(sent / blob.size).toFixed(2)} copies instead of ${copies} of a blob of ${reference} (${sent} bytes for ${blob.size})`,
     )
   }
 }
