@@ -22,11 +22,24 @@ export interface Loss extends LostBuild {
   readonly wasUnkept?: true
 }
 
+/** After a rollback, 0.16.0 would reject the entire file for the cause `copy-limit`, so that is stored as a flag. */
+type StoredLoss = Loss & { readonly isAtLimit?: true }
+
 export function lossesFile(dataDir: string, log: Pick<Logger, 'warn'>): StateFile<readonly Loss[]> {
+  const { encode, decode } = jsonList<StoredLoss>('losses', isLoss)
   const format = {
     what: 'lost images',
     maxSizeBytes: maxLosses * 2048,
-    ...jsonList('losses', isLoss),
+    encode: (losses: readonly Loss[]) =>
+      encode(
+        losses.map((loss) =>
+          loss.cause === 'copy-limit' ? { ...loss, cause: 'displaced', isAtLimit: true } : loss,
+        ),
+      ),
+    decode: (bytes: Buffer) =>
+      decode(bytes).map(
+        ({ isAtLimit, ...loss }): Loss => (isAtLimit ? { ...loss, cause: 'copy-limit' } : loss),
+      ),
   }
   return new StateFile(join(dataDir, 'lost-images'), format, log)
 }

@@ -303,7 +303,12 @@ export class Keeper {
         if (isDownload && (isFull || !lastTermsOf(policy(), copy))) controller.abort()
       const isTight = disk !== undefined && spareBytes(disk, limits.release) === 0
       const level = isTight && [revision, Math.round((1000 * disk.freeBytes) / disk.sizeBytes)]
-      const state = JSON.stringify([this.#budgetBytes(Infinity), level, this.#isUseKnown()])
+      const state = JSON.stringify([
+        this.#budgetBytes(Infinity),
+        policy().maxCopies,
+        level,
+        this.#isUseKnown(),
+      ])
       if (state === this.#checked) return
       const isRetry = this.#peak !== undefined
       this.#peak = !isRetry && isCritical(disk, limits) ? disk : undefined

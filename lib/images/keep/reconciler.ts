@@ -260,10 +260,9 @@ export class KeepReconciler {
 
   /** Undefined while neither setting is on. */
   state(): KeepState | undefined {
-    const { used, rules, maxCopies } = this.#options.policy()
+    const { used, rules } = this.#options.policy()
     if (used === undefined && rules === undefined) return undefined
     return {
-      maxCopies,
       copies: this.#options.local.copyNames().length,
       usedBytes: this.#usedBytes,
       ...this.#keeper.capacity,

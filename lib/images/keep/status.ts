@@ -2,7 +2,13 @@
 
 import { advice } from '../../base/core/advice.ts'
 import { nameOfImage } from '../../base/core/cluster.ts'
-import { type KeptImage, type LossCause, type Shortage, shortages } from '../../base/core/kept-image.ts'
+import {
+  defaultCopyLimit,
+  type KeptImage,
+  type LossCause,
+  type Shortage,
+  shortages,
+} from '../../base/core/kept-image.ts'
 import type { KeepView } from '../../base/core/ops-view.ts'
 import type { Metrics } from '../../base/core/ports.ts'
 import { type Problem, problem, problemsOf } from '../../base/core/problems.ts'
@@ -26,7 +32,6 @@ export interface ShortImage {
 
 export interface KeepState {
   readonly copies: number
-  readonly maxCopies: number
   readonly usedBytes: number
   readonly budgetBytes: number
   /** The disk is so full that the node deletes copies. */
@@ -43,30 +48,29 @@ export interface KeepState {
   readonly failures?: readonly Problem[]
 }
 
-const off: KeepState = { copies: 0, maxCopies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
+const off: KeepState = { copies: 0, usedBytes: 0, budgetBytes: 0, short: [] }
 
 type Explanation = readonly [cause: string, fix: string]
 
+/** A peer may have another limit than this node, and a loss may be older than the setting. */
+const copyLimit = `its limit of copies (${defaultCopyLimit} by default)`
 const copyLimitFix = () =>
-  `shorten ${advice.key('keepUsed.period')}, list CI builds in ${advice.key('keepUsed.exclude')}, add nodes, or raise ${advice.key('keepUsed.maxPerNode')}`
+  `shorten ${advice.key('keepUsed.period')}, list CI builds in ${advice.key('keepUsed.exclude')}, add nodes, or raise keepUsed.maxPerNode on the nodes at the limit`
 
-const shortageTexts = (
-  name: string,
-  maxCopies: number,
-): Record<Exclude<Shortage, 'other-zones'>, Explanation> => ({
+const shortageTexts = (name: string): Record<Exclude<Shortage, 'other-zones'>, Explanation> => ({
   'no-space': [
     'no further node has space',
     `raise keepUsed.budget or ${advice.key('keepBudget')}, or free disk space`,
   ],
-  'copy-limit': [`every further node has its limit of ${maxCopies} copies`, copyLimitFix()],
+  'copy-limit': [`every further node is at ${copyLimit}`, copyLimitFix()],
   incomplete: ['no node has all layers', `while the registry is up, ${missingLayersFix(name)}`],
   'no-node': ['no further node accepts a copy', `add nodes, or lower the copies in ${advice.key('keep')}`],
 })
 
-const lossTexts = (maxCopies: number): Record<LossCause, Explanation> => ({
+const lossTexts = (): Record<LossCause, Explanation> => ({
   displaced: ['other images needed the space', `raise keepUsed.budget or ${advice.key('keepBudget')}`],
   'no-space': ['the disk or the budget was full', 'free disk space, or raise the budget'],
-  'copy-limit': [`the node had its limit of ${maxCopies} copies`, copyLimitFix()],
+  'copy-limit': [`the node was at ${copyLimit}`, copyLimitFix()],
   'nodes-gone': ['every keeper is down', `restart the keepers, or raise ${advice.key('keepUsed.copies')}`],
 })
 
@@ -100,7 +104,6 @@ export function keepView(node: string, state: KeepState | undefined): KeepView |
 }
 
 export function keepProblems({
-  maxCopies,
   short,
   lost = [],
   exposed = [],
@@ -112,7 +115,7 @@ export function keepProblems({
     const names = images.map((one) => nameOfImage(one) + (one.tag && ` (${one.digest.slice(7, 19)})`))
     const builds = images.slice(0, 3).map((one) => `${one.registry}/${one.repository}@${one.digest}`)
     const otherwise = `to accept the loss, run ${advice.command(`remove ${builds.join(' ')}`)}`
-    const [reason, fix] = lossTexts(maxCopies)[cause]
+    const [reason, fix] = lossTexts()[cause]
     return problem(
       'LAST_COPY_LOST',
       `no kept copy is left of ${someOf(names, 3)}: ${reason}`,
@@ -128,7 +131,7 @@ export function keepProblems({
     ...(exposed.length > 0 ? [problem('PRIVATE_COPY_EXPOSED', exposure)] : []),
     ...failures,
     ...losses,
-    ...shortageProblems(short, maxCopies),
+    ...shortageProblems(short),
     ...(backlog ? backlogProblems(backlog, short) : []),
   ]
 }
@@ -146,12 +149,12 @@ function backlogProblems({ overdue, missed, lastMissed }: BacklogState, short: r
 }
 
 /** A cluster or a zone with fewer nodes than the default number of copies has no problem. */
-function shortageProblems(short: readonly ShortImage[], maxCopies: number): Problem[] {
+function shortageProblems(short: readonly ShortImage[]): Problem[] {
   const reported = short.filter(({ shortage, terms }) => shortage !== 'no-node' || terms.reason === 'rule')
   return [...Map.groupBy(reported, ({ shortage }) => shortage)].flatMap(([shortage, images]) => {
     if (shortage === undefined || shortage === 'other-zones') return []
     const names = images.map(nameOf)
-    const [reason, fix] = shortageTexts(names[0] ?? '', maxCopies)[shortage]
+    const [reason, fix] = shortageTexts(names[0] ?? '')[shortage]
     return problem('COPIES_MISSING', `too few kept copies of ${someOf(names, 3)}: ${reason}`, fix)
   })
 }

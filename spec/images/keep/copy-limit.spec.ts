@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { it } from 'node:test'
 import { diskLimits } from '../../../lib/base/core/disk-space.ts'
+import { lossesFile } from '../../../lib/images/copies/lost-images.ts'
 import { admit, excess, type Space } from '../../../lib/images/keep/plan/space.ts'
 import type { SizedCopy } from '../../../lib/images/keep/plan/value.ts'
-import { fakeDigest } from '../../support/fake-cluster.ts'
+import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
 
 const maxCopies = 20
 const ample: Space = {
@@ -53,4 +57,14 @@ it('a blob takes disk space once, however many copies have it, and already while
   const awaiting = { ...space, isStored: () => false }
   const [added, arriving] = [withBlob(1, 'added', 60), [withBlob(2, 'arriving', 60)]]
   assert.deepEqual([admit(added, arriving, space), admit(added, arriving, awaiting)], [[], undefined])
+})
+
+it('a loss at the limit is stored with a cause that the last release knows', async () => {
+  await using dir = await tempFolder('losses')
+  const { registry, repository, digest } = newest.copy
+  const loss = { registry, repository, digest, tag: '1', manifest: digest, atMs: 1 }
+  const losses = (['copy-limit', 'displaced'] as const).map((cause) => ({ ...loss, cause }))
+  await lossesFile(dir.path, recordingLog()).save(() => losses)
+  assert.doesNotMatch(await readFile(join(dir.path, 'lost-images'), 'utf8'), /copy-limit/)
+  assert.deepEqual(await lossesFile(dir.path, recordingLog()).load(), losses)
 })

@@ -40,7 +40,7 @@ describe('the order of value', () => {
     await cluster.pass(2 * minuteMs)
     assert.deepEqual([copiesOf(idle, running), cluster.reportedLosses()], [[0, 2], [idle.digest]])
     const lost = cluster.nodes.flatMap(({ losses }) => losses?.list() ?? [])
-    const problems = keepProblems({ copies: 0, maxCopies: 1, usedBytes: 0, budgetBytes: 0, short: [], lost })
+    const problems = keepProblems({ copies: 0, usedBytes: 0, budgetBytes: 0, short: [], lost })
     assert.deepEqual(
       problems.map(({ code }) => code),
       ['LAST_COPY_LOST'],

@@ -130,7 +130,7 @@ describe('at the limit of copies', () => {
 
   function assertNamesLimit(problems: ReturnType<typeof keepProblems>, code: string): void {
     assert.deepEqual(new Set(problems.map((one) => one.code)), new Set([code]))
-    assert.match(JSON.stringify(problems), /limit of 2 copies.*keepUsed\.period/)
+    assert.match(JSON.stringify(problems), /limit of copies.*keepUsed\.period.*keepUsed\.maxPerNode/)
     assert.doesNotMatch(JSON.stringify(problems), /budget/i)
   }
 
@@ -140,6 +140,17 @@ describe('at the limit of copies', () => {
     await cluster.pass(3 * minuteMs)
     assert.deepEqual(copiesOf(...images).sort(), [1, 1, 2])
     assertNamesLimit(reports(), 'COPIES_MISSING')
+  })
+
+  it('an idle node applies a lower limit', async () => {
+    const { cluster, job, copiesOf, reports } = startLimited(1)
+    const images = [await job(cluster.build('a:1')), await job(cluster.build('b:1'))]
+    await cluster.pass(minuteMs)
+    cluster.policy = { ...cluster.policy, maxCopies: 1 }
+    for (const { reconciler } of cluster.nodes) reconciler?.settingsChanged()
+    await cluster.pass(minuteMs)
+    assert.deepEqual(copiesOf(...images), [0, 1])
+    assertNamesLimit(reports(), 'LAST_COPY_LOST')
   })
 
   it('a new image displaces a last copy only while its registry works, and the loss names that limit', async () => {
