@@ -8,13 +8,13 @@ import { defaultCopyLimit, highestCopyLimit, keptNamespace } from '../../../lib/
 import { type Lab, type LabNode, registry } from '../../integration/containerd-lab.ts'
 import { kubeletPull } from '../../integration/cri-rollout.ts'
 import { startKeepLab } from '../../integration/keep-lab.ts'
+import { builtBin } from '../../support/built.ts'
 import { createContainer } from '../../support/containers.ts'
 import { openCri } from '../../support/cri/client.ts'
 import { eventually } from '../../support/eventually.ts'
 import { installedSettings, managedHosts } from '../../support/installed.ts'
 import type { Table } from '../benchmark.ts'
 import { mib } from '../support/bench-lab.ts'
-import { builds } from '../support/builds.ts'
 import { cpuSeconds, residentBytes } from '../support/process-usage.ts'
 import { median, round } from '../support/statistics.ts'
 import { base, ciBuild, tinyLayers, writeHistory } from './history.ts'
@@ -27,7 +27,7 @@ const startTimeoutMs = 300_000
 const jobs = { concurrent: 4, forMs: 120_000, removedAfterMs: 40_000, firstIndex: 1_000_000 }
 
 /** Starts both nodes, after `prepare` has written the copies of the first. */
-export async function startCiLab(
+async function startCiLab(
   undo: AsyncDisposableStack,
   bin: string,
   keepUsed: KeepUsedDocument,
@@ -55,7 +55,7 @@ export async function startCiLab(
   return lab
 }
 
-export async function measureRest({ starling }: LabNode, count: number) {
+async function measureRest({ starling }: LabNode, count: number) {
   const pid = starling.pid ?? 0
   const hasAll = async () => ((await starling.metric('starling_kept_copies')) ?? 0) >= count
   await eventually(hasAll, { timeoutMs: startTimeoutMs, intervalMs: 2000 })
@@ -69,7 +69,7 @@ export async function measureRest({ starling }: LabNode, count: number) {
 }
 
 /** Pulls and runs new images without a pause. `copySeconds` is the time from an image's container to its copy, or Infinity. */
-export async function runJobs(lab: Lab, forMs = jobs.forMs, firstIndex = jobs.firstIndex) {
+async function runJobs(lab: Lab) {
   const node = lab.node(0)
   using client = new ContainerdClient(node.containerd.socket)
   using cri = openCri(node.containerd.socket, startTimeoutMs)
@@ -79,8 +79,8 @@ export async function runJobs(lab: Lab, forMs = jobs.forMs, firstIndex = jobs.fi
   })
   const started: { digest: string; atMs: number; pullSeconds: number }[] = []
   const removals: Promise<unknown>[] = []
-  const untilMs = performance.now() + forMs
-  let index = firstIndex
+  const untilMs = performance.now() + jobs.forMs
+  let index = jobs.firstIndex
   async function runJob(): Promise<void> {
     const { repository, tag, image, name } = await ciBuild(index++, [...tinyLayers(2), { sizeBytes: mib }])
     await lab.push(`${repository}:${tag}`, image)
@@ -105,39 +105,28 @@ export async function runJobs(lab: Lab, forMs = jobs.forMs, firstIndex = jobs.fi
 
 export async function ciNode(log: (line: string) => void, counts: readonly number[]): Promise<Table> {
   const [rows, misses]: [(string | number)[][], string[]] = [[], []]
-  for (const [name, bin] of await builds())
-    for (const count of counts.filter((one) => name === 'Starling' || one < defaultCopyLimit)) {
-      await using undo = new AsyncDisposableStack()
-      const keepUsed = count < defaultCopyLimit ? {} : { maxPerNode: highestCopyLimit }
-      const lab = await startCiLab(undo, bin, keepUsed, ({ containerd }) =>
-        writeHistory(containerd.socket, count),
-      )
-      const rest = await measureRest(lab.node(0), count)
-      const done = await runJobs(lab)
-      const [copies, pulls] = [done.map((job) => job.copySeconds), done.map((job) => job.pullSeconds)]
-      const kept = copies.filter(Number.isFinite)
-      const figures = { ...rest, firstCopySeconds: Math.max(...copies) }
-      const times = [kept, pulls]
-        .flatMap((all) => [median(all), Math.max(...all)])
-        .map((one) => round(one, 1))
-      rows.push([
-        name,
-        count,
-        rest.memoryMib,
-        rest.cpuPercent,
-        done.length,
-        done.length - kept.length,
-        ...times,
-      ])
-      log(JSON.stringify(rows.at(-1)))
-      for (const key of ['memoryMib', 'cpuPercent', 'firstCopySeconds'] as const)
-        if (name === 'Starling' && figures[key] > limits[key])
-          misses.push(`with ${count} copies, ${key} is ${round(figures[key], 1)}`)
-    }
+  // The last release would first rewrite every copy, because its leases are shorter, so it is no baseline here.
+  const bin = await builtBin()
+  for (const count of counts) {
+    await using undo = new AsyncDisposableStack()
+    const keepUsed = count < defaultCopyLimit ? {} : { maxPerNode: highestCopyLimit }
+    const lab = await startCiLab(undo, bin, keepUsed, ({ containerd }) =>
+      writeHistory(containerd.socket, count),
+    )
+    const rest = await measureRest(lab.node(0), count)
+    const done = await runJobs(lab)
+    const [copies, pulls] = [done.map((job) => job.copySeconds), done.map((job) => job.pullSeconds)]
+    const kept = copies.filter(Number.isFinite)
+    const figures = { ...rest, firstCopySeconds: Math.max(...copies) }
+    const times = [kept, pulls].flatMap((all) => [median(all), Math.max(...all)]).map((one) => round(one, 1))
+    rows.push([count, rest.memoryMib, rest.cpuPercent, done.length, done.length - kept.length, ...times])
+    log(JSON.stringify(rows.at(-1)))
+    for (const key of ['memoryMib', 'cpuPercent', 'firstCopySeconds'] as const)
+      if (figures[key] > limits[key]) misses.push(`with ${count} copies, ${key} is ${round(figures[key], 1)}`)
+  }
   return {
     part: 'ci',
     columns: [
-      'version',
       'copies',
       'anonymous memory at rest (MiB)',
       'CPU at rest (% of a core)',
