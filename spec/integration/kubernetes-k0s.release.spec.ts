@@ -55,6 +55,7 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
   }
 
   async function prepare(node: KubeMachine): Promise<void> {
+    await node.type('mkdir', '-p', /config_path = "(.*)"/.exec(dropIn.text)?.[1] ?? assert.fail())
     assert.equal((await node.run('tee', [dropIn.path], dropIn.text)).code, 0)
   }
 

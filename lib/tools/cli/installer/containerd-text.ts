@@ -15,7 +15,7 @@ import { printable } from '../output.ts'
 const nextSteps: Readonly<Partial<Record<KubeDistribution, string>>> = {
   eks: "If /etc/docker/certs.d has registry settings, copy them to the directory in config_path. Then restart containerd. Nodeadm rewrites that file at each boot, so also add the lines to spec.containerd.config of the NodeConfig in the user data of these nodes' pools. Nodeadm fails on lines for containerd 2 if a pool has containerd 1.x.",
   gke: 'Then restart containerd. GKE rewrites that file at each boot; see docs/install/platforms.md#gke.',
-  k0s: 'K0s then restarts containerd by itself. Every future worker needs the file too.',
+  k0s: 'K0s then restarts containerd by itself. Every future worker needs the file too.\nAlso create the directory of config_path now, because k0s restarts containerd again when it appears.',
   talos:
     'Talos writes that file from its machine configuration: add it to machine.files with "op: create", or extend the entry that is already there, and reboot the node.',
 }
