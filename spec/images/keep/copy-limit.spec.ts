@@ -4,7 +4,13 @@ import { join } from 'node:path'
 import { it } from 'node:test'
 import { diskLimits } from '../../../lib/base/core/disk-space.ts'
 import { lossesFile } from '../../../lib/images/copies/lost-images.ts'
-import { admit, excess, type Space } from '../../../lib/images/keep/plan/space.ts'
+import {
+  admit,
+  excess,
+  excessForMasking,
+  isDiskShort,
+  type Space,
+} from '../../../lib/images/keep/plan/space.ts'
 import type { SizedCopy } from '../../../lib/images/keep/plan/value.ts'
 import { fakeDigest, recordingLog } from '../../support/fake-cluster.ts'
 import { keptCopy } from '../../support/fixtures.ts'
@@ -67,4 +73,24 @@ it('a loss at the limit is stored with a cause that the last release knows', asy
   await lossesFile(dir.path, recordingLog()).save(() => losses)
   assert.doesNotMatch(await readFile(join(dir.path, 'lost-images'), 'utf8'), /copy-limit/)
   assert.deepEqual(await lossesFile(dir.path, recordingLog()).load(), losses)
+})
+
+it('a last copy that its registry cannot replace is not displaced', () => {
+  const irreplaceable = full.map((one) => ({ ...one, isIrreplaceable: true }))
+  assert.equal(admit(newest, irreplaceable, ample), undefined)
+})
+
+it('a disk counts as short of space only while the use of its images is known', () => {
+  const tight = { ...ample, disk: { sizeBytes: 1000, freeBytes: 160 } }
+  assert.deepEqual([isDiskShort([], tight), isDiskShort([], { ...tight, isUseKnown: false })], [true, false])
+})
+
+it('only second copies make way for the masking of a last one', () => {
+  const tight = { ...ample, disk: { sizeBytes: 1000, freeBytes: 100 } }
+  const [last, second] = [usedAt(1), { ...usedAt(2), role: 'second' } as const]
+  const exposed = usedAt(3)
+  assert.deepEqual(excessForMasking(exposed, 1, [last, second, exposed], tight), [second])
+  assert.deepEqual(excessForMasking(exposed, 1, [last, exposed], tight), [exposed])
+  const redundant = { ...exposed, role: 'second' } as const
+  assert.deepEqual(excessForMasking(redundant, 1, [second, redundant], tight), [redundant])
 })
