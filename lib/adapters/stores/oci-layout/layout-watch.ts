@@ -85,8 +85,8 @@ export class LayoutWatch {
     const known = this.#scan
     this.#scan = await this.#scanSettled(known, first || audit)
     status(version, problem)
-    const changes = differenceOf(view, this.#images, [...this.#scan.blobs.values()])
     const blobs = [...this.#scan.blobs.values()]
+    const changes = differenceOf(view, this.#images, blobs)
     const snapshot = { type: 'snapshot', images: this.#images, blobs } as const
     if (first) await emit(snapshot)
     else if (audit && changes.length > 0) {
