@@ -116,16 +116,22 @@ reloads('keepUsed.maxPerNode', 'limits the copies of a node, and status names th
   with: { 'keepUsed.enabled': true, 'keepUsed.copies': 1 },
   waits: true,
   async prepare() {
-    await becomes(() => a.containerd.store.in(keptNamespace).images.size, 0)
+    // The images of the earlier tests have run too, so they would compete for the limit.
+    for (const name of [...a.containerd.store.in('k8s.io').images.keys()]) a.containerd.remove(name)
+    await becomes(
+      () => [a, b].map(({ containerd }) => containerd.store.in(keptNamespace).images.size),
+      [0, 0],
+    )
     await runNewImage()
     otherPod = a.schedule(await cluster.seed(a)).start()
   },
   cases: [
-    [1, { copies: 1, reasons: ['copy-limit'] }],
-    [2, { copies: 2, reasons: [] }],
+    [1, { copies: 1, short: 1, reasons: ['copy-limit'] }],
+    [2, { copies: 2, short: 0, reasons: [] }],
   ],
   observe: () => ({
     copies: keepStatus()?.copies,
+    short: keepStatus()?.short,
     reasons: keepStatus()?.missing?.map(({ reason }) => reason),
   }),
 })
