@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { readFile, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { after, afterEach, before, describe, it } from 'node:test'
 import { parse } from 'yaml'
 import type { CheckLine } from '../../lib/base/core/check-line.ts'
@@ -32,8 +32,8 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
   let shell: Shell
   let first: KubeMachine
   let second: KubeMachine
-  /** The preparation of a node, as the installer has printed it. */
-  let dropIn: { readonly path: string; readonly text: string }
+  /** The files that prepare a node, from the installer's entry for k0sctl. */
+  let preparation: Record<string, string>
   let nodeBundle: Record<string, Buffer>
 
   const kubectl = (...args: readonly string[]) => cluster.control.kubectl(...args)
@@ -55,8 +55,10 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
   }
 
   async function prepare(node: KubeMachine): Promise<void> {
-    await node.type('mkdir', '-p', /config_path = "(.*)"/.exec(dropIn.text)?.[1] ?? assert.fail())
-    assert.equal((await node.run('tee', [dropIn.path], dropIn.text)).code, 0)
+    for (const [path, text] of Object.entries(preparation)) {
+      await node.type('mkdir', '-p', dirname(path))
+      assert.equal((await node.run('tee', [path], text)).code, 0)
+    }
   }
 
   /** Waits for a result of the node's test pull. */
@@ -106,9 +108,9 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
     const [, path = '', text = ''] =
       /^On node-1, node-2, create (\S+) with these lines:\n\n(.*?\n)\nK0s then/ms.exec(output) ??
       assert.fail(output)
-    dropIn = { path, text }
-    const forK0sctl = parse(/^files:\n(?:(?: .*)?\n)+/m.exec(output)?.[0] ?? '')
-    assert.partialDeepStrictEqual(forK0sctl, { files: [{ dst: path, data: text }] })
+    const { files } = parse(/^files:\n(?:(?: .*)?\n)+/m.exec(output)?.[0] ?? '')
+    preparation = Object.fromEntries(files.map(({ dst, data }: never) => [dst, data]))
+    assert.equal(preparation[path], text)
     for (const node of cluster.machines) {
       const containerdId = () => node.type('cat', '/run/k0s/containerd.pid')
       const earlier = await containerdId()
@@ -213,7 +215,7 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
 
     const archive = await readFile(join(cluster.dir, 'clone', 'starling.tar'))
     const added = await cluster.addWorker({
-      [dropIn.path]: dropIn.text,
+      ...preparation,
       [`${bundleDir}/starling.tar`]: archive,
     })
     await allShare(cluster)
@@ -225,6 +227,7 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
     const stock = await cluster.addWorker(nodeBundle)
     const { detail } = await testPull(stock, { verdict: 'wrong', code: 'CONFIG_PATH_WRONG' })
     assert.ok(detail.includes(k0sPaths.configDir), detail)
+    assert.doesNotMatch(detail, /restart/)
     assert.equal((await fetch(`http://${stock.address}:5003/readyz`)).ok, false)
     const status = await shell('kubectl starling status 2>&1 || true')
     test.diagnostic(status)

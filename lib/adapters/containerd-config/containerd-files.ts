@@ -36,12 +36,13 @@ export const isK0s = (socket: string): boolean => filesOf(socket)?.[0] === k0sFi
 
 export const isK0sFile = (file: string): boolean => file === k0sFile || file.startsWith('/run/k0s/')
 
-/** Where a user makes a lasting change to a file that the distribution regenerates, and what to restart. Undefined for other files. */
+/** Where a user makes a lasting change to a file that the distribution regenerates, and what to restart, if anything. Undefined for other files. */
 export function sourceOfGenerated(
   file: string,
   templates: readonly TemplateFacts[],
-): { readonly source: string; readonly service: string } | undefined {
-  if (isK0sFile(file)) return { source: `a drop-in file in ${k0sDropInDir}`, service: 'k0s' }
+): { readonly source: string; readonly service?: string } | undefined {
+  // K0s watches its drop-ins, and restarts containerd by itself.
+  if (isK0sFile(file)) return { source: `a drop-in file in ${k0sDropInDir}` }
   if (file === microk8sFile) return { source: microk8sTemplate, service: 'MicroK8s' }
   if (file === talosFile) return { source: 'the machine configuration', service: 'the node' }
   if (!file.endsWith('/agent/etc/containerd/config.toml')) return undefined

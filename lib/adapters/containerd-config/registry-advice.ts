@@ -95,7 +95,7 @@ export function remedyOf(
 ): string {
   const generated = sourceOfGenerated(file, templates)
   if (generated !== undefined)
-    return `on the host, set ${setting} in ${generated.source}, then restart ${generated.service}`
+    return `on the host, set ${setting} in ${generated.source}${generated.service ? `, then restart ${generated.service}` : ''}`
   return place === 'machine'
     ? `run ${advice.command('configure --containerd')}, restart containerd`
     : `on the host, set ${setting} in ${file} or in its template, then restart containerd`

@@ -152,7 +152,8 @@ it('the printed steps list the sections that conflict with config_path before it
 it("the printed steps for k0s include k0sctl's entry, if all nodes need the same file", () => {
   const inspect = (version: number) => {
     const files = [fileOf('/etc/k0s/containerd.toml', `version = ${version}`)]
-    return { containerdEdits: containerdEdits(files, '/etc/k0s/containerd.toml', [2, 1], '/certs.d') }
+    const edits = containerdEdits(files, '/etc/k0s/containerd.toml', [2, 1], '/certs.d')
+    return { containerdEdits: edits, paths: { certsDir: '/certs.d' } }
   }
   const entryFor = (...versions: number[]) => {
     const nodes = versions.map(
@@ -160,7 +161,8 @@ it("the printed steps for k0s include k0sctl's entry, if all nodes need the same
     )
     return /^files:.*/ms.exec(containerdEditsText(new Map(nodes), 'k0s'))?.[0]
   }
-  const [{ dst, data }] = parseYaml(entryFor(3, 3) ?? '').files
+  const [placeholder, { dst, data }] = parseYaml(entryFor(3, 3) ?? '').files
+  assert.equal(placeholder.dst, '/certs.d/.keep')
   assert.equal(dst, '/etc/k0s/containerd.d/starling.toml')
   assert.equal(data, `${inspect(3).containerdEdits[0]?.lines.join('\n')}\n`)
   assert.match(data, /config_path = "\/certs\.d"/)

@@ -26,8 +26,8 @@ export function containerdEditsText(
   inspections: ReadonlyMap<string, NodeInspection>,
   distribution: KubeDistribution,
 ): string {
-  const wanted = [...inspections].flatMap(([node, { containerdEdits = [] }]) =>
-    containerdEdits.map((edit) => ({ node, edit })),
+  const wanted = [...inspections].flatMap(([node, { containerdEdits = [], paths }]) =>
+    containerdEdits.map((edit) => ({ node, edit, paths })),
   )
   const blocks = [...Map.groupBy(wanted, ({ edit }) => JSON.stringify(edit)).values()].flatMap((same) => {
     const [{ edit }] = same as [(typeof same)[number]]
@@ -48,18 +48,25 @@ export function containerdEditsText(
     ]
   })
   if (blocks.length === 0) return ''
-  const automation = distribution === 'k0s' ? k0sctlLines(wanted.map(({ edit }) => edit)) : []
+  const automation = distribution === 'k0s' ? k0sctlLines(wanted) : []
   const lines = [...blocks, nextSteps[distribution] ?? usualStep, ...automation]
   return `${lines.map((line) => printable(line)).join('\n')}\n`
 }
 
+interface NodeEdit extends Pick<NodeInspection, 'paths'> {
+  readonly edit: ContainerdEdit
+}
+
 /** The new files as an entry of k0sctl's configuration. Empty unless all nodes need the same file, because it replaces any earlier one. */
-function k0sctlLines([edit, ...others]: readonly ContainerdEdit[]): string[] {
-  if (edit?.isNew !== true || others.some((other) => !isDeepStrictEqual(other, edit))) return []
-  const file = { name: 'starling', dst: edit.file, perm: '0644', data: `${edit.lines.join('\n')}\n` }
-  const entry = stringify({ files: [file] })
-    .trimEnd()
-    .split('\n')
+function k0sctlLines([first, ...others]: readonly NodeEdit[]): string[] {
+  if (!first?.edit.isNew || others.some(({ edit }) => !isDeepStrictEqual(edit, first.edit))) return []
+  const { edit, paths } = first
+  const files = [
+    // K0sctl creates a directory only for a file, which must not be empty.
+    { dst: `${paths.certsDir}/.keep`, perm: '0644', data: 'keeps this directory' },
+    { dst: edit.file, perm: '0644', data: `${edit.lines.join('\n')}\n` },
+  ]
+  const entry = stringify({ files }).trimEnd().split('\n')
   return ['With k0sctl 0.27 or later, add this to each worker in spec.hosts instead:', '', ...entry]
 }
 
