@@ -34,7 +34,9 @@ export async function createContainerdImageWriter(socket: string, namespace: str
   return {
     kind: 'containerd',
     async begin() {
-      for (const id of await client.leases(namespace, leaseLabel)) await deleteLease(client, namespace, id)
+      const interrupted = await client.leases(namespace, leaseLabel)
+      for (const id of interrupted) await deleteLease(client, namespace, id)
+      if (interrupted.length > 0) await collectGarbage(client, namespace)
       const lease = `starling-import-${randomBytes(8).toString('hex')}`
       await createLease(client, namespace, lease, { [leaseLabel]: 'true', ...expiring(Date.now()) })
       return new ContainerdTransaction(client, namespace, lease)

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { createContainerdImageWriter } from '../../../../lib/adapters/stores/containerd/image-writer.ts'
 import { importArchive } from '../../../../lib/base/archive/import-archive.ts'
@@ -54,6 +55,14 @@ describe('writing images to containerd', { skip: containerdAvailable() ?? false 
       names,
       [name, `made-up.test:5000/team/docker@${images[0]?.digest}`, image.config.digest].sort(),
     )
+    assert.equal(await leases(), '')
+  })
+
+  it('frees the space of an interrupted import before it begins the next one', async () => {
+    const { digest } = await (await writer.begin()).addBlob(Readable.from([Buffer.from('interrupted')]))
+    const next = await writer.begin()
+    assert.equal(await writer.sizeOf(digest), undefined)
+    await next.close()
     assert.equal(await leases(), '')
   })
 

@@ -47,7 +47,11 @@ export const receive: PodStep<'receive'> = async (request, { config, stdin, note
 export const discard: PodStep<'discard'> = async ({ id }, { config }) => {
   await cancelRun(config.dataDir, id)
   await withImportLock(config.dataDir, {}, () =>
-    withWriter(config.store, (writer) => discardStaged(writer, id)),
+    withWriter(config.store, async (writer) => {
+      await discardStaged(writer, id)
+      // A step exits once its output is closed, so `receive` may have left a partial archive. A new transaction removes it.
+      await (await writer.begin()).close()
+    }),
   )
   return {}
 }
