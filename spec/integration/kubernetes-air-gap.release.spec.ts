@@ -103,7 +103,8 @@ describe('a tarball on one K3s node in an air gap', {
   it('is replaced by a new tarball, and by an import once K3s has released the tag', async (test) => {
     await sharesNew(test, web)
     const { id } = await save(web)
-    assert.match(await failingOutput(shell, commandsOf('Update your images')), /agent\/images.*restart k3s/s)
+    const refusal = await failingOutput(shell, commandsOf('Update your images'), 2)
+    assert.match(refusal, /agent\/images.*restart k3s/s)
     await holder.type(
       'ctr',
       '-n',

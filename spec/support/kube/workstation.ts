@@ -55,7 +55,7 @@ export async function openWorkstation(
   }
 }
 
-/** Runs a command that must exit with 1, and returns its standard output and error. */
-export function failingOutput(shell: Shell, command: string): Promise<string> {
-  return shell(`code=0; ${command} 2>&1 || code=$?; [ $code = 1 ]`)
+/** Runs commands that must exit with `code`, and returns their standard output and error. */
+export function failingOutput(shell: Shell, commands: string, code = 1): Promise<string> {
+  return shell(`code=0; { ${commands}\n} 2>&1 || code=$?; [ $code = ${code} ]`)
 }
