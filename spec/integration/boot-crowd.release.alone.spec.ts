@@ -1,3 +1,4 @@
+// Runs alone: the serving node has 4.5 s for its decision, of which its peers need 2 s to confirm a silence.
 // A hundred pulls come through one boot entry together, while the registry serves none of them.
 
 import assert from 'node:assert/strict'
