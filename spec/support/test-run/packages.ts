@@ -39,12 +39,15 @@ const withHelpers = dependencyReader((path) => (isHelper(path) ? readSource(path
 export const checksForPrograms = (spec: string): boolean =>
   withHelpers([spec]).has('spec/support/requirements.ts')
 
-/** The packages of these specs. A spec or helper needs a package if it checks for programs, and has that program's name as a string. */
+/** The packages of these specs. A spec or helper needs a package if it checks for programs, and has its name or its program's as a string. */
 export function packagesOf(specs: readonly string[]): string[] {
   const texts = [...withHelpers(specs).values()].filter((text) =>
     /\b(?:skipWithout|findProgram)\b/.test(text),
   )
-  return Object.keys(packages).filter((name) => texts.some((text) => text.includes(`'${packages[name]}'`)))
+  const isNamed = (name: string) => texts.some((text) => text.includes(`'${name}'`))
+  return Object.entries(packages).flatMap(([name, program]) =>
+    isNamed(name) || isNamed(program) ? name : [],
+  )
 }
 
 function isDebian(): boolean {

@@ -43,6 +43,7 @@ it('selects only the packages that the specs need', () => {
     [],
   )
   assert.deepEqual(packagesOf(['spec/adapters/kubernetes/pause-program.gate.spec.ts']), ['qemu-user'])
+  assert.ok(packagesOf(['spec/integration/dashboard.release.spec.ts']).includes('prometheus'))
   assert.deepEqual(packagesOf(findSpecs()), Object.keys(packages))
 })
 
