@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import type { ExplainView } from '../../lib/base/core/activity-view.ts'
+import type { RehearsalReport } from '../../lib/tools/cli/plugin/rehearse/plan/report.ts'
 import { eventually } from '../support/eventually.ts'
 import { starlingOn } from '../support/kube/chart.ts'
 import type { KubeMachine } from '../support/kube/machine.ts'
@@ -40,6 +41,28 @@ describe('an outage after a history of builds or namespaces, with real kubelets'
   /** The outcomes on the two nodes with Starling, and on the one without it. */
   const outcomesOf = (namespace: string, pulls?: number) =>
     Promise.all([lab.first, lab.second, lab.control].map((on) => lab.outcomeOf(podOf(namespace, on), pulls)))
+
+  /** Creates a workload without a replica, and returns the function that rehearses it. */
+  async function rehearsalOf(namespace: string, on: KubeMachine) {
+    const labels = { app: 'idle' }
+    const container = { name: 'app', image: lab.imageOf(`private/${namespace}`), imagePullPolicy: 'Always' }
+    const pod = { nodeName: on.name, imagePullSecrets: [{ name: 'valid' }], containers: [container] }
+    const spec = {
+      replicas: 0,
+      selector: { matchLabels: labels },
+      template: { metadata: { labels }, spec: pod },
+    }
+    const metadata = { name: 'idle', namespace }
+    await lab.cluster.control.apply(
+      JSON.stringify({ apiVersion: 'apps/v1', kind: 'Deployment', metadata, spec }),
+    )
+    return async () => {
+      const report: RehearsalReport = JSON.parse(
+        await lab.shell('kubectl starling rehearse --output json || true'),
+      )
+      return report.workloads.find(({ name }) => name === metadata.name)?.outcome
+    }
+  }
 
   it('both nodes start the build to which a tag has returned, although only a node that had it has pulled it again', async () => {
     await lab.provide('rollback')
@@ -96,8 +119,11 @@ describe('an outage after a history of builds or namespaces, with real kubelets'
     it('the namespace starts its image once it has run it again, seconds after its creation', async () => {
       const { returned } = builds
       await lab.provide('returned')
+      // `images` also counts the record of the earlier namespace, so only a rehearsal shows that the new record has arrived.
+      const rehearse = await rehearsalOf('returned', lab.second)
+      assert.equal(await rehearse(), 'fails')
       assert.equal(await lab.outcomeOf(podOf('returned', lab.first)), returned)
-      await lab.untilHeld(lab.second, [returned])
+      await eventually(async () => (await rehearse()) === 'starts', waiting)
       await using _outage = await lab.outage('responds 503')
       assert.deepEqual(await outcomesOf('returned'), [returned, returned, failed])
     })
