@@ -66,6 +66,21 @@ it('a bypass needs two successive misses, so a slow containerd is never one', as
   assert.match(node.bypass() ?? '', /config_path = "\/certs\.d" in a drop-in file/)
 })
 
+it('the fix for a bypass names the right platform, although several use one socket', async () => {
+  for (const [socket, certsDir, fix] of [
+    [
+      '/run/k3s/containerd/containerd.sock',
+      '/var/lib/rancher/rke2/agent/etc/containerd/certs.d',
+      /a new \S+\/rke2\//,
+    ],
+    ['/run/containerd/containerd.sock', '/etc/cri/conf.d/hosts', /the machine configuration/],
+  ] as const) {
+    await using node = startWatch([], { store: { ...store, socket }, certsDir })
+    await node.respond(ignored, ignored)
+    assert.match(node.bypass() ?? '', fix)
+  }
+})
+
 it('a bypass outlasts an inconclusive attempt, and ends with a successful one', async () => {
   await using node = startWatch()
   const rejected: ReachResult = { state: 'rejected', reason: 'Forbidden' }

@@ -22,8 +22,9 @@ const skip =
   ('missing' in helm && helm.missing) ||
   containerdAvailable() ||
   skipWithoutNamespaces() ||
-  skipWithout('unshare', 'nsenter')
-const [major] = skip ? [2] : await containerdVersion()
+  skipWithout('unshare', 'nsenter') ||
+  // Containerd 1.x reports its config_path, which in this test lies below a temporary directory.
+  ((await containerdVersion())[0] < 2 && 'needs containerd 2')
 const chart = join(projectDir, 'deploy', 'helm', 'starling')
 
 interface Platform {
@@ -111,20 +112,24 @@ describe('starling check in the pod of each preset', { skip, concurrency: 2 }, (
   const checks = new Map<string, () => ReturnType<typeof runToEnd>>()
   after(() => undo.disposeAsync())
 
-  // The pods form one cluster for each p2p port and value of `public`, and share a containerd.
+  // The pods form one cluster for each p2p port and value of `public`.
   before(async () => {
     const dir = undo.use(await tempFolder('pre')).path
     const rendered = await Promise.all(Object.keys(platforms).map(render))
     const network = undo.use(await namespaceNetwork(rendered.length))
-    const containerd = await startContainerd({ dir: join(dir, 'cd'), cri: { certsDir: usual.certsDir } })
-    undo.defer(() => containerd.kill())
     const validity = { notBeforeMs: Date.now() - 600_000, notAfterMs: Date.now() + 3650 * 86_400_000 }
     const authority = await makeAuthorityFiles(validity)
     for (const [index, { name, pod, files, config }] of rendered.entries()) {
       const { file, certsDir = '/elsewhere' } = platforms[name] ?? assert.fail(name)
       const host = join(dir, name, 'host')
-      const plugin = major < 2 ? 'io.containerd.grpc.v1.cri' : 'io.containerd.cri.v1.images'
-      const toml = `version = ${major < 2 ? 2 : 3}\n[plugins."${plugin}".registry]\nconfig_path = "${certsDir}"\n`
+      // A pod's test pull must find its hosts.toml, and its listener.
+      const containerd = await startContainerd({
+        dir: join(dir, name, 'cd'),
+        cri: { certsDir: join(host, certsDir) },
+        inside: (program, args) => network.commandFor(index, program, args),
+      })
+      undo.defer(() => containerd.kill())
+      const toml = `version = 3\n[plugins."io.containerd.cri.v1.images".registry]\nconfig_path = "${certsDir}"\n`
       await writeFiles(join(host, dirname(file)), { [basename(file)]: toml })
       // The file must be older than containerd's start.
       await utimes(join(host, file), 1, 1)
@@ -173,8 +178,7 @@ describe('starling check in the pod of each preset', { skip, concurrency: 2 }, (
   })
 
   for (const name of Object.keys(platforms)) {
-    // Containerd 1.x reports its own config_path, which the pods of this test share.
-    it(`passes with ${name}`, { skip: name === 'k0s' && major < 2 && 'needs containerd 2' }, async () => {
+    it(`passes with ${name}`, async () => {
       const passes = async () => {
         const { code, stdout } = (await checks.get(name)?.()) ?? assert.fail(name)
         const findings = (JSON.parse(stdout) as CheckLine[]).filter(({ verdict }) => verdict !== 'ok')

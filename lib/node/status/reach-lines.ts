@@ -1,3 +1,4 @@
+import { dirname } from 'node:path'
 import { containerdConfigFiles } from '../../adapters/containerd-config/containerd-files.ts'
 import { remedyOf } from '../../adapters/containerd-config/registry-advice.ts'
 import {
@@ -48,7 +49,9 @@ function testResult(
       const cause = findings.find(({ cost }) => cost === mirrorBypassed)
       // The status then lists the fault only once, with the finding's exact fix.
       if (cause?.code === 'CONFIG_PATH_WRONG') return wrong('CONFIG_PATH_WRONG', detail)
-      const [file = ''] = store.type === 'containerd' ? containerdConfigFiles(store.socket) : []
+      const files = store.type === 'containerd' ? containerdConfigFiles(store.socket) : []
+      // RKE2 has the socket of K3s, and Talos the usual one.
+      const file = files.find((one) => dirname(one) === dirname(certsDir)) ?? files[0] ?? ''
       const fix = cause?.detail ?? remedyOf(deploymentKind(), file, `config_path = "${certsDir}"`)
       return wrong('CONFIG_PATH_WRONG', `${detail}; ${fix}`, mirrorBypassed)
     }
