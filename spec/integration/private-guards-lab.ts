@@ -89,7 +89,7 @@ export async function startGuardsLab(undo: AsyncDisposableStack, { env, release 
   ) {
     const [name, index] = [`pod-${++pods}`, lab.nodes.indexOf(node)]
     const pod = {
-      metadata: { namespace, name, uid: name },
+      metadata: { namespace, name, uid: name, creationTimestamp: new Date().toISOString() },
       spec: {
         containers: [{ name: 'main', image, imagePullPolicy: policy }],
         imagePullSecrets: Object.keys(own).map((secret) => ({ name: secret })),
