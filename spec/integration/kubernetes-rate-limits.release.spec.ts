@@ -176,6 +176,8 @@ for (const { series, binDir } of releases.filter((one) => one.series === '1.7' |
       await lab.provide('running')
       const { remove } = await lab.run({ ...pod, namespace: 'running', pullSecrets: ['foreign', 'valid'] })
       lab.limit({ limits: 'all' })
+      // The first pod without secrets waits, unless the node has had such a limited pull within the last minute.
+      assert.ok((await backOffsOf(test, pod)) <= 1)
       assert.equal(await backOffsOf(test, pod), 0)
       assert.ok(await on.pull(lab.imageOf('open/b')))
       await remove()
