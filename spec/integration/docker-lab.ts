@@ -66,7 +66,7 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
     const containerd: TestContainerd = await startContainerd({
       dir: pathOf('cd'),
       inside,
-      cri: {},
+      cri: { certsDir: '/etc/containerd/certs.d' },
       env: { NO_PROXY: '*', no_proxy: '*' },
       ...(release && { release }),
     })
