@@ -28,6 +28,8 @@ export const registries = {
 /** The certificate of `company` also has these names, so a host's `/etc/hosts` can make it Docker Hub. */
 export const hubNames = ['registry-1.docker.io', 'index.docker.io']
 
+const certsDir = '/etc/containerd/certs.d'
+
 /** Three hosts with their own network, `/etc` and containerd. Two run Starling with the installer's settings, and the third is the control. */
 export async function startHostsLab(namespace: string, release?: ContainerdRelease) {
   await using undo = new AsyncDisposableStack()
@@ -66,7 +68,7 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
     const containerd: TestContainerd = await startContainerd({
       dir: pathOf('cd'),
       inside,
-      cri: { certsDir: '/etc/containerd/certs.d' },
+      cri: { certsDir },
       env: { NO_PROXY: '*', no_proxy: '*' },
       ...(release && { release }),
     })
@@ -78,11 +80,10 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
     }
     const read = (path: string) => readFile(pathOf(path), 'utf8')
     const waitSecondEntry = (registry: string) =>
-      eventually(
-        async () =>
-          (await read(`/etc/containerd/certs.d/${registry}/hosts.toml`)).includes(secondEntryHeader),
-        { timeoutMs: 60_000, intervalMs: 200 },
-      )
+      eventually(async () => (await read(`${certsDir}/${registry}/hosts.toml`)).includes(secondEntryHeader), {
+        timeoutMs: 60_000,
+        intervalMs: 200,
+      })
     return { index, containerd, pathOf, write, read, run, waitSecondEntry }
   }
 
@@ -100,7 +101,7 @@ export async function startHostsLab(namespace: string, release?: ContainerdRelea
       }),
       configure: (config, place) => ({
         ...config,
-        certsDir: '/etc/containerd/certs.d',
+        certsDir,
         ...installedSettings,
         // With generated certificates, hosts.toml names their copies by relative paths.
         trust: { authority: join(place.dir, '..', 'trust', 'ca') },
@@ -138,7 +139,7 @@ export type HostsLab = Awaited<ReturnType<typeof startHostsLab>>
 /** Pulls and pushes with `ctr --plain-http`: first through `_default`, and after the tag has moved through the registry's copy of it. */
 export async function assertPlainCtr({ hosts, publish }: HostsLab, namespace: string): Promise<void> {
   const name = `${registries.byCtr}/team/ctr:1`
-  const flags = ['--hosts-dir', '/etc/containerd/certs.d', '--plain-http']
+  const flags = ['--hosts-dir', certsDir, '--plain-http']
   for (const build of ['first', 'second']) {
     const { digest } = await publish('team/ctr', build)
     for (const { index, containerd } of [hosts[2], hosts[0]]) {
