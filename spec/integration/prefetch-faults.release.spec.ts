@@ -17,6 +17,7 @@ import {
   demandingImage,
   filesOf,
   type PrefetchLab,
+  prefetchLeasePrefix,
   prefetchLeases,
   skipPrefetch,
   startPrefetchLab,
@@ -109,7 +110,7 @@ for (const release of releases)
       it(`breaks no pull if Starling is killed while ${step}`, async () => {
         await update(step, () => later.starling.kill())
         // The next process would wait a minute before it releases the lease.
-        for (const id of await prefetchLeases(later)) await later.containerd.ctr('leases', 'rm', id)
+        await later.containerd.releaseLeases(prefetchLeasePrefix)
         await reset()
       })
 

@@ -142,8 +142,10 @@ export const waitPrefetch = (node: LabNode, isReached: (view: PrefetchView) => b
     what: `a prefetch on ${node.starling.name}: ${isReached}`,
   })
 
+export const prefetchLeasePrefix = 'starling-prefetch-'
+
 export const prefetchLeases = async ({ containerd }: Pick<LabNode, 'containerd'>) =>
-  (await containerd.ctr('leases', 'ls', '-q')).split('\n').filter((id) => id.startsWith('starling-prefetch-'))
+  (await containerd.ctr('leases', 'ls', '-q')).split('\n').filter((id) => id.startsWith(prefetchLeasePrefix))
 
 /**
  * Options for `startLab` that run each node as if it were in a pod, with an API server of its own. The service account appears in a

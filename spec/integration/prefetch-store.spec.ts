@@ -25,7 +25,7 @@ import { beyondGate, testedReleases } from '../support/scope.ts'
 import { tempFolder } from '../support/temp-folder.ts'
 import { skipLab } from './containerd-lab.ts'
 import { waiting } from './keep-lab.ts'
-import { filesOf, prefetchLeases } from './prefetch-lab.ts'
+import { filesOf, prefetchLeasePrefix, prefetchLeases } from './prefetch-lab.ts'
 import { bytesOf, documents, image, type Options, prefetcherOn } from './prefetcher.ts'
 
 const name = 'registry.test/team/app:1'
@@ -55,10 +55,7 @@ for (const release of await testedReleases())
       undo.defer(() => containerd.kill())
       await writeOciArchive(join(dir, 'image.tar'), [{ name, image }])
     })
-    afterEach(async () => {
-      for (const id of await prefetchLeases({ containerd }))
-        await containerd.ctr('leases', 'rm', '--sync', id)
-    })
+    afterEach(() => containerd.releaseLeases(prefetchLeasePrefix))
     after(() => undo.disposeAsync())
 
     if (unpackObstacle(release.version ?? '', snapshotter))

@@ -261,8 +261,7 @@ async function reset({ testbed, plan, pulls, reference, image }: Round): Promise
     await starling.waitReady()
     if (faults[plan.fault].ownPull?.[plan.role] !== 'aborted' && plan.fault !== 'link-down') continue
     // The lease of an aborted pull can keep its content for a day, which would fill the disk in a long run.
-    const leases = (await containerd.ctr('leases', 'ls', '-q')).split('\n').filter((id) => id !== '')
-    if (leases.length > 0) await containerd.ctr('leases', 'rm', ...leases)
+    await containerd.releaseLeases()
   }
 }
 

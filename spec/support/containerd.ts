@@ -31,6 +31,8 @@ export interface TestContainerd {
   ctr(...args: readonly string[]): Promise<string>
   /** Runs a garbage collection, and waits for its end. */
   collect(): Promise<void>
+  /** Deletes the leases whose id has the prefix, and collects their content. Their owners may release them concurrently. */
+  releaseLeases(prefix?: string): Promise<void>
   /** `ctr images pull` through the hosts.toml files of `certsDir`. */
   pull(reference: string, ...args: readonly string[]): Promise<string>
   /** Starts a pull that can be cancelled, as when a pod is deleted. Cancelling discards its downloads. */
@@ -183,6 +185,14 @@ export async function startContainerd(options: {
     return ['images', 'pull', ...hosts, '--snapshotter', snapshotter, ...args, reference]
   }
 
+  async function releaseLeases(prefix = ''): Promise<void> {
+    const ids = (await ctr('leases', 'ls', '-q')).split('\n')
+    for (const id of ids.filter((id) => id !== '' && id.startsWith(prefix)))
+      await ctr('leases', 'rm', '--sync', id).catch((error: Error) => {
+        if (!error.message.includes(`lease "${id}": not found`)) throw error
+      })
+  }
+
   await launch()
   return {
     socket,
@@ -194,6 +204,7 @@ export async function startContainerd(options: {
       await ctr('leases', 'create', '--id', 'collect')
       await ctr('leases', 'rm', '--sync', 'collect')
     },
+    releaseLeases,
     pull: (reference, ...args) => ctrUntil(undefined, pullWords(reference, args)),
     startPull(reference) {
       const ended = new AbortController()
@@ -201,8 +212,7 @@ export async function startContainerd(options: {
       const cancel = async (): Promise<void> => {
         ended.abort()
         await done.catch(() => {})
-        for (const lease of (await ctr('leases', 'ls', '-q')).split('\n').filter((id) => id !== ''))
-          await ctr('leases', 'rm', '--sync', lease)
+        await releaseLeases()
       }
       return { done, cancel }
     },
