@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict'
+import { mkdir, readdir, readFile, stat, utimes, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parse as parseYaml } from 'yaml'
 import type { ConfigText } from '../../../lib/adapters/containerd-config/containerd-config.ts'
@@ -13,6 +15,8 @@ import {
 import { tomlTable } from '../../../lib/adapters/containerd-config/toml-edit.ts'
 import { containerdEditsText } from '../../../lib/tools/cli/installer/containerd-text.ts'
 import type { NodeInspection } from '../../../lib/tools/cluster-installer/plan/facts.ts'
+import { runOrFail } from '../../support/processes.ts'
+import { tempFolder } from '../../support/temp-folder.ts'
 
 const plainFile = '/etc/containerd/config.toml'
 const plainDir = '/etc/containerd/certs.d'
@@ -149,24 +153,54 @@ it('the printed steps list the sections that conflict with config_path before it
   }
 })
 
-it("the printed steps for k0s include k0sctl's entry, if all nodes need the same file", () => {
-  const inspect = (version: number) => {
+describe('the printed steps for k0s', () => {
+  const inspect = (version: number, certsDir = '/certs.d') => {
     const files = [fileOf('/etc/k0s/containerd.toml', `version = ${version}`)]
-    const edits = containerdEdits(files, '/etc/k0s/containerd.toml', [2, 1], '/certs.d')
-    return { containerdEdits: edits, paths: { certsDir: '/certs.d' } }
+    const edits = containerdEdits(files, '/etc/k0s/containerd.toml', [2, 1], certsDir)
+    return { containerdEdits: edits, paths: { certsDir } } as unknown as NodeInspection
   }
-  const entryFor = (...versions: number[]) => {
-    const nodes = versions.map(
-      (version, index) => [`node-${index}`, inspect(version) as unknown as NodeInspection] as const,
+  const textFor = (...nodes: NodeInspection[]) =>
+    containerdEditsText(new Map(nodes.map((node, index) => [`node-${index}`, node])), 'k0s')
+  const entryFor = (...nodes: NodeInspection[]) => /^files:.*/ms.exec(textFor(...nodes))?.[0]
+
+  it('name the directory to create, in printable text', () => {
+    const text = textFor(inspect(3))
+    assert.match(text, /^Also create the directory \/certs\.d /m)
+    assert.doesNotMatch(text, /[^\n -~]/)
+  })
+
+  it("include k0sctl's entry only if all nodes need the same file", () => {
+    assert.notEqual(entryFor(inspect(3), inspect(3)), undefined)
+    assert.equal(entryFor(inspect(2), inspect(3)), undefined)
+  })
+
+  it('let k0sctl write to the watched directory only if the drop-in differs', async () => {
+    await using root = await tempFolder('k0sctl')
+    const node = inspect(3, "/etc/k0s/containerd.d/it's certs.d")
+    const dropIn = join(root.path, '/etc/k0s/containerd.d/starling.toml')
+    const { files, hooks } = parseYaml(
+      entryFor(node)?.replaceAll(/(?<!")\/etc\//g, `${root.path}/etc/`) ?? '',
     )
-    return /^files:.*/ms.exec(containerdEditsText(new Map(nodes), 'k0s'))?.[0]
-  }
-  const [placeholder, { dst, data }] = parseYaml(entryFor(3, 3) ?? '').files
-  assert.equal(placeholder.dst, '/certs.d/.keep')
-  assert.equal(dst, '/etc/k0s/containerd.d/starling.toml')
-  assert.equal(data, `${inspect(3).containerdEdits[0]?.lines.join('\n')}\n`)
-  assert.match(data, /config_path = "\/certs\.d"/)
-  assert.equal(entryFor(2, 3), undefined)
+    const apply = async () => {
+      for (const { dst, data } of files) {
+        await mkdir(dirname(dst), { recursive: true })
+        await writeFile(dst, data)
+      }
+      for (const command of hooks.apply.before) await runOrFail('sh', ['-c', `sudo() { "$@"; }; ${command}`])
+    }
+    const wanted = `${node.containerdEdits?.[0]?.lines.join('\n')}\n`
+    await apply()
+    assert.equal(await readFile(dropIn, 'utf8'), wanted)
+    assert.deepEqual((await readdir(dirname(dropIn))).sort(), ["it's certs.d", 'starling.toml'])
+
+    await utimes(dropIn, 0, 0)
+    await apply()
+    assert.equal((await stat(dropIn)).mtimeMs, 0)
+
+    await writeFile(dropIn, 'version = 2')
+    await apply()
+    assert.equal(await readFile(dropIn, 'utf8'), wanted)
+  })
 })
 
 describe('with retainLayers', () => {
