@@ -32,7 +32,9 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
   let shell: Shell
   let first: KubeMachine
   let second: KubeMachine
-  /** The files that prepare a node, from the installer's entry for k0sctl. */
+  /** The installer's entry for k0sctl. */
+  let entry: { files: { dst: string; data: string }[]; hooks: { apply: { before: string[] } } }
+  /** The result of that entry, for a node that has not booted yet. */
   let preparation: Record<string, string>
   let nodeBundle: Record<string, Buffer>
 
@@ -54,11 +56,14 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
     return join(cluster.dir, file)
   }
 
+  /** Applies the entry in the order of k0sctl. */
   async function prepare(node: KubeMachine): Promise<void> {
-    for (const [path, text] of Object.entries(preparation)) {
-      await node.type('mkdir', '-p', dirname(path))
-      assert.equal((await node.run('tee', [path], text)).code, 0)
+    for (const { dst, data } of entry.files) {
+      await node.type('mkdir', '-p', dirname(dst))
+      assert.equal((await node.run('tee', [dst], data)).code, 0)
     }
+    for (const command of entry.hooks.apply.before)
+      await node.type('sh', '-c', command.replaceAll('sudo ', ''))
   }
 
   /** Waits for a result of the node's test pull. */
@@ -108,13 +113,13 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
     const [, path = '', text = ''] =
       /^On node-1, node-2, create (\S+) with these lines:\n\n(.*?\n)\nK0s then/ms.exec(output) ??
       assert.fail(output)
-    const { files } = parse(/^files:\n(?:(?: .*)?\n)+/m.exec(output)?.[0] ?? '')
-    preparation = Object.fromEntries(files.map(({ dst, data }: never) => [dst, data]))
-    assert.equal(preparation[path], text)
+    entry = parse(/^files:\n(?:(?: .*|hooks:)?\n)+/m.exec(output)?.[0] ?? '')
+    preparation = { [path]: text, [`${k0sPaths.configDir}/certs.d/.keep`]: '' }
     for (const node of cluster.machines) {
       const containerdId = () => node.type('cat', '/run/k0s/containerd.pid')
       const earlier = await containerdId()
       await prepare(node)
+      assert.equal(await node.type('cat', path), text)
       await eventually(async () => (await containerdId()) !== earlier && (await imageNames(node)), waiting)
     }
     assert.match(await shell('kubectl starling install --yes --dry-run 2>&1'), /\bk0s\b/)
@@ -132,13 +137,18 @@ describe('Starling on k0s', { skip: 'missing' in programs && programs.missing },
     assert.doesNotMatch(await imageNames(first), /reach-test/)
   })
 
-  it("refuses the kubelets' certificates at paths that the nodes lack, and leaves the pods running", async () => {
+  it('refuses paths of the kubelet that the nodes lack, and leaves the pods running', async () => {
     const earlier = await starlingContainers()
     const output = await failingOutput(
       shell,
       'kubectl starling install --yes --set trust.certificates=kubelet',
     )
     assert.match(output, /node-1, node-2: .*kubelet-server-current\.pem.*\[PATH_MISSING\]/s)
+    const typo = await failingOutput(
+      shell,
+      'kubectl starling install --yes --set kubeletDir=/var/lib/kubelte',
+    )
+    assert.match(typo, /node-1, node-2: .*\/var\/lib\/kubelte.*\[PATH_MISSING\]/s)
     assert.deepEqual(await starlingContainers(), earlier)
   })
 

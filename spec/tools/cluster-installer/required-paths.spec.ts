@@ -45,6 +45,11 @@ it("requires each of the kubelet's files, because their directory can exist with
   assert.deepEqual(pathsOf([], { kubelet }), [])
 })
 
+it("requires the kubelet's root directory, but not its records, which older kubelets lack", () => {
+  const volumes = [volume('pull-records', '/var/lib/kubelte/image_manager', 'DirectoryOrCreate')]
+  assert.deepEqual(pathsOf(volumes), [{ path: '/var/lib/kubelte', value: 'kubeletDir' }])
+})
+
 const lacking = { missingPaths: [{ path: '/pki/a.pem', value: 'trust.kubelet' }] } as const
 
 it('refuses an installation if every node lacks a required path, and names the path and its value', () => {

@@ -35,7 +35,7 @@ export interface ContainerdPaths {
 export interface RequiredPath {
   readonly path: string
   /** The chart's value that names it. */
-  readonly value: 'trust.kubelet' | 'extraVolumes'
+  readonly value: 'trust.kubelet' | 'kubeletDir' | 'extraVolumes'
 }
 
 export interface InspectionRequest {

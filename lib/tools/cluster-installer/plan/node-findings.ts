@@ -9,6 +9,7 @@ export const excludeNodeHint = 'exclude the node with the value nodeSelector or 
 const missingPathHints: Readonly<Record<RequiredPath['value'], string>> = {
   'trust.kubelet':
     'prepare the kubelet and name its files under trust.kubelet, as docs/advanced/kubelet-certificates.md describes, or pass --set trust.certificates=self-issued',
+  kubeletDir: "set the value kubeletDir to the kubelet's root directory",
   extraVolumes: 'create the path, or correct the value extraVolumes',
 }
 

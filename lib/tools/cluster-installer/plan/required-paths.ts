@@ -1,5 +1,6 @@
-// The host paths without which Starling's pod cannot start. They are read from the rendered chart, so they follow every value.
+// The host paths that Starling's pod needs. They are read from the rendered chart, so they follow every value.
 
+import { posix } from 'node:path'
 import { fromYaml } from '../yaml-text.ts'
 import type { RequiredPath } from './facts.ts'
 import type { DaemonSetObject, KubeObject } from './objects.ts'
@@ -29,7 +30,10 @@ export function requiredPaths({ agent, objects }: RenderedRelease): RequiredPath
   // A kubelet's directory can exist without the serving certificate, so each file is required.
   const isOnHost = (file: string) =>
     kubelet.some(({ hostPath }) => `${file}/`.startsWith(`${hostPath?.path}/`))
+  // The kubelet would create this volume's directory, even below a mistyped one.
+  const records = volumes.find(({ name }) => name === 'pull-records')?.hostPath
   return [
+    ...(records === undefined ? [] : [{ path: posix.dirname(records.path), value: 'kubeletDir' as const }]),
     ...kubeletFiles(objects)
       .filter(isOnHost)
       .map((path) => ({ path, value: 'trust.kubelet' as const })),
