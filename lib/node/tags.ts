@@ -224,6 +224,7 @@ export function createTags(options: Options, parts: Parts): NodeTags {
     diagnose: (known, secrets) =>
       diagnose(merge(known, { step: 'name', check: checkInOutage } as const), 'down', {
         puller: { secrets, response: undefined },
+        isRehearsal: true,
       }),
     isHeld,
     tagRules,

@@ -27,6 +27,12 @@ const rehearse = async (node: TestNode, pulls: readonly PullQuery[], listsBlobs 
   (await call<{ verdicts: PullVerdict[] }>(node, 'rehearse-pulls', { pulls, listsBlobs })).verdicts
 const codesOf = (verdicts: readonly PullVerdict[]) => verdicts.map(({ obstacle }) => obstacle?.code)
 
+it('advises preparing for the outage, instead of waiting for its end', async () => {
+  const absent = await cluster.registry.push()
+  for (const { obstacle } of await rehearse(b, [pullOf(absent), pullOf(absent, { pullSecrets: [] })]))
+    assert.match(obstacle?.fix ?? '', /^while the registry is up, run the workload once/)
+})
+
 it('predicts and verifies public pulls without a request to the registry, and stores nothing', async () => {
   const held = await cluster.seed(a, '*:1', { layers: [{ sizeBytes: 5 * 2 ** 20 }] })
   const absent = await cluster.registry.push()

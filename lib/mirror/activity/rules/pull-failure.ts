@@ -58,6 +58,8 @@ export interface Circumstances {
   readonly puller?: Puller | undefined
   /** The registry's current rate limit. */
   readonly limit?: RateLimit | undefined
+  /** The outage is only assumed, so the fix prepares for one. */
+  readonly isRehearsal?: boolean
 }
 
 export interface Diagnosis {
@@ -95,12 +97,13 @@ const thenRetry = () => advice.either({ pod: '; then delete the pod to retry at 
  * In Kubernetes, every pod may pull an imported image. Importing a private image would expose it, so the fix suggests an import only if
  * the image may be public.
  */
-function waitOrImport({ repository, puller }: Circumstances): string {
-  const wait = 'wait for the registry'
+function missingImageFix({ repository, puller, isRehearsal }: Circumstances): string {
+  const first = isRehearsal ? 'while the registry is up, run the workload once' : 'wait for the registry'
   const mayBePrivate = repository?.isPrivate || puller?.secrets.length
+  const spread = isRehearsal ? `run ${advice.command('spread IMAGE')}, or ` : ''
   return advice.either({
-    pod: mayBePrivate ? wait : `${wait}, or if the image is public, ${importFix()}`,
-    host: `${wait}, or ${importFix()}`,
+    pod: mayBePrivate ? first : `${first}, or if the image is public, ${spread}${importFix()}`,
+    host: `${first}, or ${importFix()}`,
   })
 }
 
@@ -146,7 +149,7 @@ function ofPart(
       reason: `${registry} does not serve its manifest`,
       fix: unservedManifestFix(registry, !known.repository?.isClosedInOutage),
     }
-  if (isDown) return { reason, fix: isHeld ? explainFix() : waitOrImport(known) }
+  if (isDown) return { reason, fix: isHeld ? explainFix() : missingImageFix(known) }
   const rule = hasOldBuild ? `; ${oldBuildRule}` : ''
   if (known.limit && stopsDownload(known.limit, step === 'manifest'))
     return { reason: `${reason}, and ${registry} has ${describeLimit(known.limit)}${rule}`, fix: limitFix }
@@ -180,11 +183,11 @@ function underLimit(facts: NameFacts, met: RateLimit, { limit }: Circumstances):
 function inOutage({ isHeld, isPrivate, obstacle }: NameFacts, known: Circumstances): Explanation {
   // A namespace's build may have lost its tag, so an obstacle counts even if the name is not held.
   if (obstacle !== undefined) return ofObstacle(obstacle)
-  if (!isHeld) return { reason: 'no node has the image', fix: waitOrImport(known) }
+  if (!isHeld) return { reason: 'no node has the image', fix: missingImageFix(known) }
   if (!isPrivate) return { reason: 'no build in the cluster suits the pull', fix: explainFix() }
   return {
     reason: 'the image counts as private, so only its registry can authorize the pull',
-    fix: `wait for the registry, or see the options with ${advice.command('explain IMAGE')}`,
+    fix: `${known.isRehearsal ? '' : 'wait for the registry, or '}see the options with ${advice.command('explain IMAGE')}`,
   }
 }
 
