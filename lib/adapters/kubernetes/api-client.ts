@@ -102,10 +102,9 @@ function decompress(bytes: Buffer): Promise<Buffer> {
   })
 }
 
-export function responseError({ status, text }: ApiResponse): Error {
-  return new Error(
-    `the API server responded with status ${status}: ${text.slice(0, maxMessageLength).trim()}`,
-  )
+export function responseError({ status, text }: ApiResponse): Error & Pick<ApiResponse, 'status'> {
+  const message = `the API server responded with status ${status}: ${text.slice(0, maxMessageLength).trim()}`
+  return Object.assign(new Error(message), { status })
 }
 
 /** Requests a JSON document. Throws unless the status is 200. */

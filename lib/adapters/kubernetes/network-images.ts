@@ -25,6 +25,7 @@ interface Pod {
 const criticalPrefix = 'system-'
 /** A Node owns its static pods, such as the kube-proxy of RKE2 and GKE. */
 const perNodeOwners = ['DaemonSet', 'Node']
+const forbidden = 'Starling may list pods only with public.duringOutage=namespaces or prefetch.enabled'
 
 /** The components have no common name or namespace, but each is critical, runs once on every node, and uses the host's network. */
 function providesNetwork({ metadata: { labels, ownerReferences = [] }, spec }: Pod): boolean {
@@ -48,7 +49,9 @@ export async function readNetworkImages(
 ): Promise<string[]> {
   const containersOf = (pod: Pod) =>
     providesNetwork(pod) ? [...(pod.spec.initContainers ?? []), ...(pod.spec.containers ?? [])] : []
-  const { items } = await readPodList(send, { node }, containersOf, signal)
+  const { items } = await readPodList(send, { node }, containersOf, signal).catch((error) => {
+    throw error.status === 403 ? new Error(forbidden) : error
+  })
   const references = items.flat().flatMap(({ image = '' }) => tryParseReference(image) ?? [])
   return [...new Set(references.map(criName))].sort()
 }

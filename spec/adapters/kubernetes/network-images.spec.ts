@@ -40,3 +40,10 @@ it('omits the pods that a new worker does not need to reach its peers', async ()
   ]
   assert.deepEqual(await imagesOf(...others), [])
 })
+
+it('names the settings that grant the permission, but only if the list is forbidden', async () => {
+  const read = (status: number) =>
+    readNetworkImages(async () => ({ status, text: '{}' }), 'a', new AbortController().signal)
+  await assert.rejects(read(403), /^Error: Starling may list pods only with public\.duringOutage=namespaces/)
+  await assert.rejects(read(500), /status 500/)
+})
