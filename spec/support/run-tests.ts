@@ -70,13 +70,15 @@ async function runBatch(
   return results
 }
 
+function describeRun({ file, results, durationMs, cpuMs, output }: FileResult): string {
+  const outcome = `${results.length} tests, ${seconds(durationMs)}, ${seconds(cpuMs)} of CPU time`
+  return `${file} (${[outcome, ...testedVersions(output)].join(', ')})`
+}
+
 function report(result: FileResult): void {
   appendFileSync(resultsFile, `${JSON.stringify(result)}\n`)
   const failures = describeFailures(result)
-  const outcome = `${result.results.length} tests, ${seconds(result.durationMs)}, ${seconds(result.cpuMs)} of CPU time`
-  print(
-    `${failures === '' ? '✓' : '✗'} ${result.file} (${[outcome, ...testedVersions(result.output)].join(', ')})`,
-  )
+  print(`${failures === '' ? '✓' : '✗'} ${describeRun(result)}`)
   if (failures !== '') print(failures)
 }
 
@@ -153,13 +155,24 @@ async function install(packages: readonly string[], { words, changed }: RunnerOp
 }
 
 /** The release tier always records its results, so that an interrupted run can be resumed. */
-function journalOf({ resume, release, only, except }: RunnerOptions, isGate: boolean): Journal | undefined {
-  if (!(resume || release) || (only ?? except) !== undefined) return undefined
+function journalOf(options: RunnerOptions, isGate: boolean): Journal | undefined {
+  const { resume, release, only, except, list } = options
+  if (!(resume || (release && !list)) || (only ?? except) !== undefined) return undefined
   const commit = cleanCommit()
   if (commit !== undefined) return new Journal(commit, isGate)
   if (resume) fail('--resume needs a clone without uncommitted changes; commit or stash them')
+  print('warning: this clone has uncommitted or untracked files, so --resume cannot continue this run')
   return undefined
 }
+
+function record(journal: Journal, results: readonly FileResult[], { install }: RunnerOptions): void {
+  if (cleanCommit() !== journal.commit)
+    print('warning: the clone has changed during this run, so --resume will repeat that file')
+  // With --no-install, a later run can still install the programs of the skipped tests.
+  else for (const result of results) if (install || !hasSkipped(result)) journal.record(result)
+}
+
+const hasSkipped = ({ results }: FileResult) => results.some(({ outcome }) => outcome === 'skipped')
 
 const afterQuickTier = [
   'This was the quick tier. The rest uses real containerd, and takes about 15 minutes.',
@@ -182,6 +195,7 @@ async function main(): Promise<void> {
     return printDeferred(deferred)
   }
   print(`Node ${process.version}, ${process.platform} ${process.arch}`)
+  for (const result of earlier) print(`✓ earlier: ${describeRun(result)}`)
   if (isGate) process.env[gateVariable] = '1'
   const mayInstall = options.install && waiting.size > 0
   if (!mayInstall) forbidFetching()
@@ -201,9 +215,7 @@ async function main(): Promise<void> {
     const result = runGroup(group, async (batch) => {
       if (batch.some((file) => waiting.has(file))) await installed
       const results = await runBatch(batch, group, options)
-      // A result describes the commit only if no file has been edited meanwhile.
-      if (journal !== undefined && cleanCommit() === journal.commit)
-        for (const one of results) journal.record(one)
+      if (journal !== undefined) record(journal, results, options)
       return results
     })
     running.push(result)
