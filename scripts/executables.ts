@@ -10,6 +10,7 @@ import { tmpdir } from 'node:os'
 import { dirname, join, relative, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { createGzip } from 'node:zlib'
+import { Command } from 'commander'
 import { pack } from 'tar-stream'
 import { fetchNode } from '../spec/support/node-versions.ts'
 import { runOrFail } from '../spec/support/processes.ts'
@@ -109,8 +110,12 @@ export async function packExecutable(dist: string, platform: Platform, out: stri
 }
 
 if (import.meta.main) {
+  const { args } = new Command('npm run executable --')
+    .description('Build the kubectl plugin for this machine as one file, and pack it')
+    .argument('[directory]', 'where to write it (default: release)')
+    .parse()
   const { buildPackage } = await import('./build.ts')
-  const out = resolve(process.argv[2] ?? join(projectDir, 'release'))
+  const out = resolve(args[0] ?? join(projectDir, 'release'))
   await using dist = await mkdtempDisposable(join(tmpdir(), 'starling-build-'))
   await buildPackage(dist.path, true)
   await mkdir(out, { recursive: true })
