@@ -15,7 +15,7 @@
 {{- range $name, $value := $uses }}
 {{- if and (not (kindIs "invalid" $value)) (or (not $removed.value) (eq (toString $value) (toString $removed.value))) }}
 {{- $subject := empty $removed.value | ternary "the key" (printf "the value %v of" $value) }}
-{{- $problems = append $problems (printf "%s %s has been removed; %s. To delete it from the release, upgrade with --reset-then-reuse-values --set '%s=null'" $subject $name $removed.replacement $name) }}
+{{- $problems = append $problems (printf "%s %s has been removed; %s. To delete it from the release, upgrade with --set '%s=null'; helm upgrade also needs --reset-then-reuse-values" $subject $name $removed.replacement $name) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -23,7 +23,7 @@
 {{- /* Only true was a request for the hook. `--reuse-values` carries over the default, auto. */}}
 {{- $hook := .Values.cleanupHook | default dict }}
 {{- if eq (toString $hook.enabled) "true" }}
-{{- $problems = append $problems "the value true of cleanupHook.enabled has been removed, because the kept copies now outlast helm uninstall; to delete them, run kubectl starling uninstall instead. To delete the value from the release, upgrade with --reset-then-reuse-values --set 'cleanupHook.enabled=null'" }}
+{{- $problems = append $problems "the value true of cleanupHook.enabled has been removed, because the kept copies now outlast helm uninstall; to delete them, run kubectl starling uninstall instead. To delete the value from the release, upgrade with --set 'cleanupHook.enabled=null'; helm upgrade also needs --reset-then-reuse-values" }}
 {{- end }}
 {{- $mirrors := .Values.mirrors | default dict }}
 {{- if and (kindIs "invalid" (get $mirrors "*")) (gt (len $mirrors) 1) }}
