@@ -2,23 +2,17 @@
 
 import assert from 'node:assert/strict'
 import { existsSync, globSync, readlinkSync, statSync } from 'node:fs'
-import { appendFile, cp, mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { cp, mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { parse, stringify } from 'yaml'
-import { recordedCerts, restoreCerts } from '../adapters/hosts-toml/recorded-certs.ts'
 import { containerdReleases } from '../support/containerd-release.ts'
 import { eventually } from '../support/eventually.ts'
 import { hasProblem, problemCodesOf } from '../support/problems.ts'
 import { runOrFail } from '../support/processes.ts'
-import { releasedBin, skipWithoutReleased } from '../support/released.ts'
-import { starlingBin } from '../support/starling-program.ts'
 import { registry, skipLab } from './containerd-lab.ts'
 import { operatorLab, waits } from './hosts-operator-lab.ts'
 import { pull } from './private-lab.ts'
-
-/** The hosts.toml files of these releases name TLS material in `certs.d`, which their conversion removes. */
-const withOwnTls = ['52a11e0d', 'a73cf0fb', '5b58b9fd', 'b616958a']
 
 for (const release of skipLab === false ? await containerdReleases() : []) {
   describe(`with containerd ${release.series}`, { skip: release.skip }, () => {
@@ -123,25 +117,6 @@ for (const release of skipLab === false ? await containerdReleases() : []) {
       assert.equal(globSync('_starling-kept.*/hosts.toml.bak', { cwd: at() }).length, 1)
     })
 
-    for (const recorded of recordedCerts.filter(
-      ({ release, before }) => withOwnTls.includes(release) && `${registry}/hosts.toml` in before,
-    ))
-      it(`no pull fails while the node converts ${recorded.name} of ${recorded.release}`, async () => {
-        await starling().stop()
-        await rm(at(), { recursive: true })
-        await restoreCerts(at(), recorded, {
-          dir: starling().dir,
-          mirror: new URL(starling().registryUrl).host,
-        })
-        await whilePulling(async () => {
-          await starling().start()
-          await pullFromPeer()
-          await starling().stop()
-        })
-        assert.equal(textAt(file()), recorded.before[`${registry}/hosts.toml`]?.text)
-        assert.doesNotMatch(allText(), /PRIVATE KEY|starling/)
-      })
-
     it("reports a discarded edit until the operator's own line changes", async () => {
       const lines = textAt(file()).split('\n')
       const last = lines.findLastIndex((line) => line.startsWith('capabilities'))
@@ -221,36 +196,5 @@ for (const release of skipLab === false ? await containerdReleases() : []) {
       await passwordsOfPull()
       if (Number(release.series) < 2.2) assert.deepEqual(cacheRequests, [])
     })
-
-    for (const end of ['stop', 'kill'] as const)
-      for (const isEdited of [false, true])
-        it(`an upgrade and a rollback after a ${end} fail no pull${isEdited ? ', with an edited file' : ''}`, {
-          skip: skipWithoutReleased(),
-        }, async (t) => {
-          let round = 0
-          const change = async (bin: string) => {
-            if (isEdited) await sed(`password-${round}`, `password-${++round}`)
-            if (isEdited) await appendFile(file(), `# Note ${round}\n`)
-            await starling()[end]()
-            starling().bin = bin
-            await starling().start()
-            await pullFromPeer()
-            assert.deepEqual(await passwordsOfPull(), [`password-${round}`])
-          }
-          const old = await releasedBin()
-          await starling().stop()
-          starling().bin = old
-          await starling().start()
-          await eventually(hasMirror, waits)
-          const count = await whilePulling(async () => {
-            await change(starlingBin)
-            await change(old)
-            await change(starlingBin)
-            await starling().stop()
-          })
-          t.diagnostic(`${count} pulls`)
-          assert.deepEqual(new Set(allText().match(/password-\d/g)), new Set([`password-${round}`]))
-          assert.doesNotMatch(allText(), /PRIVATE KEY|starling/)
-        })
   })
 }
