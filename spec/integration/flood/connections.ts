@@ -1,5 +1,6 @@
 import { randomBytes, randomInt } from 'node:crypto'
 import { connect, type Socket } from 'node:net'
+import { unauthenticatedLimits } from '../../../lib/base/core/connection-limits.ts'
 import { parseKeyring } from '../../../lib/cluster/trust/keyring.ts'
 import { makeDialerPreamble } from '../../../lib/cluster/trust/psk-handshake.ts'
 import type { FloodPlan, FrameKind } from './plan.ts'
@@ -32,6 +33,15 @@ function burst(plan: FloodPlan, port: number, bytes: Uint8Array, heldMs = 0): bo
     setTimeout(() => socket.destroy(), heldMs).unref()
   }
   return true
+}
+
+/**
+ * Opens more idle connections to the registry port than it admits. The steady frames exceed its limit only if the machine is fast
+ * enough to accept them at their rate.
+ */
+export function crowdRegistry(plan: FloodPlan): void {
+  for (let count = 0; count < 1.2 * unauthenticatedLimits.maxUnauthenticated; count++)
+    burst(plan, plan.registryPort, record(500), 12_000)
 }
 
 /** Frames for the p2p port, from clients that have no credentials or only the PSK. */

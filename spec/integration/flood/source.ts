@@ -2,7 +2,7 @@
  * Sends malformed frames to one node at a steady rate for a fixed time, and prints the counts.
  * Usage: `node source.ts PLAN`, where PLAN is a `FloodPlan` as JSON.
  */
-import { p2pKinds, tlsNoiseKinds } from './connections.ts'
+import { crowdRegistry, p2pKinds, tlsNoiseKinds } from './connections.ts'
 import { datagramKinds } from './datagrams.ts'
 import type { FloodPlan, FloodReport, FrameKind, Lane } from './plan.ts'
 import { requestKinds } from './requests.ts'
@@ -53,4 +53,5 @@ function tick(): void {
   process.stdout.write(`${JSON.stringify(report)}\n`, () => process.exit(0))
 }
 
+crowdRegistry(plan)
 setInterval(tick, tickMs)
