@@ -13,9 +13,11 @@ const requestTimeoutMs = 5_000
 /** Applies before and after decompression. */
 const maxResponseBytes = 16 * 2 ** 20
 const maxMessageLength = 500
+/** A caller with no more concurrent requests than this reuses its connections. */
+export const maxIdleConnections = 16
 
 /** All clients share their connections. TCP keepalive removes an idle one about 15 s after its server has vanished. */
-const agent = new Agent({ keepAlive: true, keepAliveMsecs: 5_000, maxFreeSockets: 2 })
+const agent = new Agent({ keepAlive: true, keepAliveMsecs: 5_000, maxFreeSockets: maxIdleConnections })
 
 export const serviceAccountDir = '/var/run/secrets/kubernetes.io/serviceaccount'
 
