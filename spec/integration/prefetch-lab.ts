@@ -144,8 +144,8 @@ export const waitPrefetch = (node: LabNode, isReached: (view: PrefetchView) => b
 
 export const prefetchLeasePrefix = 'starling-prefetch-'
 
-export const prefetchLeases = async ({ containerd }: Pick<LabNode, 'containerd'>) =>
-  (await containerd.ctr('leases', 'ls', '-q')).split('\n').filter((id) => id.startsWith(prefetchLeasePrefix))
+export const prefetchLeases = ({ containerd }: Pick<LabNode, 'containerd'>) =>
+  containerd.leases(prefetchLeasePrefix)
 
 /**
  * Options for `startLab` that run each node as if it were in a pod, with an API server of its own. The service account appears in a

@@ -31,6 +31,8 @@ export interface TestContainerd {
   ctr(...args: readonly string[]): Promise<string>
   /** Runs a garbage collection, and waits for its end. */
   collect(): Promise<void>
+  /** Lists the ids of the leases that have the prefix. */
+  leases(prefix?: string): Promise<string[]>
   /** Deletes the leases whose id has the prefix, and collects their content. Their owners may release them concurrently. */
   releaseLeases(prefix?: string): Promise<void>
   /** `ctr images pull` through the hosts.toml files of `certsDir`. */
@@ -185,9 +187,12 @@ export async function startContainerd(options: {
     return ['images', 'pull', ...hosts, '--snapshotter', snapshotter, ...args, reference]
   }
 
-  async function releaseLeases(prefix = ''): Promise<void> {
-    const ids = (await ctr('leases', 'ls', '-q')).split('\n')
-    for (const id of ids.filter((id) => id !== '' && id.startsWith(prefix)))
+  async function leases(prefix = ''): Promise<string[]> {
+    return (await ctr('leases', 'ls', '-q')).split('\n').filter((id) => id !== '' && id.startsWith(prefix))
+  }
+
+  async function releaseLeases(prefix?: string): Promise<void> {
+    for (const id of await leases(prefix))
       await ctr('leases', 'rm', '--sync', id).catch((error: Error) => {
         if (!error.message.includes(`lease "${id}": not found`)) throw error
       })
@@ -204,6 +209,7 @@ export async function startContainerd(options: {
       await ctr('leases', 'create', '--id', 'collect')
       await ctr('leases', 'rm', '--sync', 'collect')
     },
+    leases,
     releaseLeases,
     pull: (reference, ...args) => ctrUntil(undefined, pullWords(reference, args)),
     startPull(reference) {
