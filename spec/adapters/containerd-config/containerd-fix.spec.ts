@@ -189,6 +189,7 @@ describe('the printed steps for k0s', () => {
       for (const command of hooks.apply.before) await runOrFail('sh', ['-c', `sudo() { "$@"; }; ${command}`])
     }
     const wanted = `${node.containerdEdits?.[0]?.lines.join('\n')}\n`
+    assert.match(wanted, /^ *config_path = "\/etc\/k0s\/containerd\.d\/it's certs\.d"$/m)
     await apply()
     assert.equal(await readFile(dropIn, 'utf8'), wanted)
     assert.deepEqual((await readdir(dirname(dropIn))).sort(), ["it's certs.d", 'starling.toml'])
