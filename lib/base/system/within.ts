@@ -9,7 +9,8 @@ export class TimeoutError extends Error {}
  */
 export async function within<T>(timeoutMs: number, work: Promise<T>): Promise<T> {
   const { promise: late, reject } = Promise.withResolvers<never>()
-  const timer = setTimeout(() => setImmediate(() => reject(new TimeoutError())), timeoutMs)
+  const expire = () => reject(new TimeoutError(`no result within ${timeoutMs / 1000} s`))
+  const timer = setTimeout(() => setImmediate(expire), timeoutMs)
   try {
     return await Promise.race([work, late])
   } finally {

@@ -254,6 +254,7 @@ const areOlder = (builds: readonly RepositoryBuild[], than: RepositoryBuild) =>
  */
 function* buildOfUsers({ hasNoEndpoint }: ClosedPull, isVerified: boolean): Closed<Digest | OutageDecision> {
   const [clients, users] = [yield* askClosed('clients'), yield* askClosed('users', isVerified)]
+  if (users.some(({ isUnread }) => isUnread)) return { state: 'unread-namespace' }
   const [build] = users.flatMap(({ newest }) => newest ?? []).sort((a, b) => a.taggedMs - b.taggedMs)
   if (build !== undefined)
     return obstacleTo(build, clients, users, yield* askClosed('ownBuilds')) ?? build.digest

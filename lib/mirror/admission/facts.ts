@@ -142,6 +142,8 @@ export interface User {
   readonly wanted: readonly RepositoryBuild[]
   /** The newest of those that a pull on this node can complete. */
   readonly newest: RepositoryBuild | undefined
+  /** Its namespace could not be read, so none of its records counts. */
+  readonly isUnread?: boolean
 }
 
 /** This node's present knowledge of a build and its registry. */
@@ -189,6 +191,7 @@ export type OutageProof =
  * - `served`: the pull gets `digest`. If any pod may, `namespaces` is empty.
  * - `unproven`: it would, if the registry were known to be down.
  * - `untried`: it will, once the kubelet has tried all of the pod's credentials.
+ * - `unread-namespace`: the records would allow it, but Starling cannot check their age against a pod's namespace.
  * - `no-record`: `pod` names the image, but has no record for a private build of its repository.
  * - `other-build`: `pod` waits too, but no node serves its own build, which is older.
  * - `older-build`: `pod` waits, but this node has a newer build of the tag than its namespace has run.
@@ -205,5 +208,5 @@ export type OutageDecision =
     }
   | { readonly state: 'no-record' | 'other-build' | 'older-build' | 'not-failing'; readonly pod: string }
   | { readonly state: 'no-credentials'; readonly secret: string }
-  | { readonly state: 'unproven' | 'untried' }
+  | { readonly state: 'unproven' | 'untried' | 'unread-namespace' }
   | { readonly state: 'no-pod'; readonly lacks?: 'record' | 'build'; readonly isAirGapped?: true }

@@ -240,7 +240,8 @@ export class OutageFacts {
               records.hasRun(imageOf(digest), userId, sinceMs) ? this.#buildOf(name, digest) : [],
             )
             const wanted = waiter === undefined ? [] : ran.filter(({ digest }) => isNamed(digest))
-            return { pod, waiter, ran, wanted, newest: await this.#newestOf(name, wanted) }
+            const newest = await this.#newestOf(name, wanted)
+            return { pod, waiter, ran, wanted, newest, isUnread: sinceMs === Infinity }
           }),
         )
       },

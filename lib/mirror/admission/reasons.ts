@@ -69,6 +69,15 @@ export function obstacleOf(
     subject: `pod ${pod}`,
   })
   switch (decision.state) {
+    case 'unread-namespace': {
+      const fix =
+        "wait for the kubelet's retry; if that fails too, check that Starling reaches the API server and may get namespaces"
+      return {
+        reason: 'Starling cannot read the namespace of a pod that names the image',
+        fix,
+        ifBroken: fix,
+      }
+    }
     case 'no-record':
       return blocks(decision.pod, 'it has no record for the repository')
     case 'other-build':

@@ -22,6 +22,20 @@ describe('a record', () => {
       assert.equal(await allows(shop, { createdMs: { shop: createdMs } }), false)
   })
 
+  it('that cannot be checked is blamed on the API server, and neither on its pod nor on its namespace', async () => {
+    const ran = { shop: [digest], bank: [digest] }
+    for (const unread of ['shop', 'bank']) {
+      const decision = await decide([...shop, running('bank')], {
+        ran,
+        createdMs: { [unread]: 'unreadable' },
+      })
+      assert.deepEqual(decision, { state: 'unread-namespace' })
+      const { reason, fix } = obstacleOf({ ...held, reference: 'latest' }, decision) ?? assert.fail()
+      assert.match(reason, /cannot read the namespace/)
+      assert.match(fix, /API server.*get namespaces/)
+    }
+  })
+
   it("of an earlier tenant does not let a new one's pod share another namespace's pull", async () => {
     const situation = { ran: { shop: [digest], bank: [digest] }, createdMs: { bank: 2000 } }
     assert.deepEqual(await decide([...shop, running('bank')], situation), {
