@@ -72,7 +72,9 @@ it("predicts a private pull for each pod, and that a stranger's pod would block 
     pullOf(image, { hasCredentials: false }),
   ]
   await becomes(async () => codesOf(await rehearse(b, pulls)), [undefined, 'private', 'private'])
-  assert.deepEqual((await rehearse(b, pulls))[0], { blockedBy: [1] })
+  const [own, stranger] = await rehearse(b, pulls)
+  assert.deepEqual(own, { blockedBy: [1] })
+  assert.match(stranger?.obstacle?.fix ?? '', /^while the registry is up, run the workload once/)
   using _ = cluster.outage()
   using _own = b.schedule(image, 'shop')
   await b.containerd.pull(image.name, { credentials })

@@ -171,6 +171,8 @@ export interface Obstacle {
   readonly ifBroken?: string
   /** The object that these steps concern. No text names it, so that the pulls with one reason share an entry. See `Problem.subjects`. */
   readonly subject?: string
+  /** One run of the workload, while the registry is up, would have removed this obstacle. */
+  readonly needsRun?: boolean
   /** The pull lacks only a proof that the registry fails for it. */
   readonly isUnproven?: true
 }

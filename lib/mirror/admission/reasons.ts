@@ -116,11 +116,13 @@ export function obstacleOf(
         return {
           reason: 'no node has all layers of the build that the namespace has run',
           fix: `wait for the registry, or roll back to an image that ${advice.plugin('images')} lists as available offline`,
+          needsRun: true,
         }
       return (
         decision.lacks && {
           reason: "the pod's namespace has never run this private image with that pull secret",
           fix: 'wait for the registry, or start the pod in a namespace that has run the image',
+          needsRun: !decision.isAirGapped,
           ...(decision.isAirGapped && {
             fix: `start the pod in a namespace that has run the image, or ${advice.publish('REPOSITORY')}, which makes that repository public to every pod`,
             subject: `repository ${registry}/${repository}`,

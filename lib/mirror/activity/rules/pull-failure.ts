@@ -84,6 +84,7 @@ const explainFix = () => `run ${advice.command('explain IMAGE')}`
 const eventsFix = () =>
   advice.either({ pod: "read containerd's error in the pod's events", host: "read containerd's error" })
 const secret = () => advice.either({ pod: "the pod's imagePullSecrets", host: "the pull's credentials" })
+const runOnceFix = 'while the registry is up, run the workload once'
 const importFix = () => `import an archive with ${advice.command('import FILE')}`
 const retryFix = () =>
   advice.either({
@@ -98,7 +99,7 @@ const thenRetry = () => advice.either({ pod: '; then delete the pod to retry at 
  * the image may be public.
  */
 function missingImageFix({ repository, puller, isRehearsal }: Circumstances): string {
-  const first = isRehearsal ? 'while the registry is up, run the workload once' : 'wait for the registry'
+  const first = isRehearsal ? runOnceFix : 'wait for the registry'
   const mayBePrivate = repository?.isPrivate || puller?.secrets.length
   const spread = isRehearsal ? `run ${advice.command('spread IMAGE')}, or ` : ''
   return advice.either({
@@ -182,7 +183,8 @@ function underLimit(facts: NameFacts, met: RateLimit, { limit }: Circumstances):
 
 function inOutage({ isHeld, isPrivate, obstacle }: NameFacts, known: Circumstances): Explanation {
   // A namespace's build may have lost its tag, so an obstacle counts even if the name is not held.
-  if (obstacle !== undefined) return ofObstacle(obstacle)
+  if (obstacle !== undefined)
+    return { ...ofObstacle(obstacle), ...(known.isRehearsal && obstacle.needsRun && { fix: runOnceFix }) }
   if (!isHeld) return { reason: 'no node has the image', fix: missingImageFix(known) }
   if (!isPrivate) return { reason: 'no build in the cluster suits the pull', fix: explainFix() }
   return {

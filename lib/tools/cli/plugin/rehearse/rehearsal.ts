@@ -171,7 +171,7 @@ const blockedBy = ({ workload, obstacle }: StartFinding): StartObstacle => ({
   outcome: obstacle.outcome,
   code: 'blocked-by-pod',
   reason: `the node does not serve this private image while a pod of ${titleOf(workload)} waits for it there`,
-  fix: 'fix that workload, or scale it down in an outage',
+  fix: 'fix that workload, or keep it scaled down in an outage',
 })
 
 /** Without a mirror, only a pod that always pulls is known to fail, because the node may have the other images. */
