@@ -78,7 +78,8 @@ describe('the reports during an incident', { skip }, () => {
   before(async () => {
     await mkdir(pictures, { recursive: true })
     network = undo.use(await namespaceNetwork(3))
-    const configure = (config: object) => ({ ...config, ...managedHosts })
+    // Otherwise a follower may leave its throttled leader to measure the registry, and both nodes would then hold a connection to it.
+    const configure = (config: object) => ({ ...config, ...managedHosts, transfer: { metered: true } })
     lab = undo.use(await startLab({ network, cri: true, registryKind: 'token', configure }))
     ;[viewer, first, second] = [lab.node(0), lab.node(1), lab.node(2)]
     const page = undo.adopt(await forwardPage(viewer.starling.opsSocket, 0), (one) => one.stop())
