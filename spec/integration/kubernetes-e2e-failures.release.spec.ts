@@ -6,10 +6,9 @@ import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { gunzipSync } from 'node:zlib'
 import { eksLayout } from '../support/kube/layouts.ts'
-import { type E2eLab, skip, startE2eLab } from './kubernetes/e2e-lab.ts'
+import { type E2eLab, only, skip, startE2eLab } from './kubernetes/e2e-lab.ts'
 
 const layout = eksLayout(3)
-const only = (...names: string[]) => names.map((name) => `--only=${name}`)
 
 describe('the acceptance suite without the features that it checks', { skip }, () => {
   let lab: E2eLab

@@ -5,10 +5,9 @@ import { after, before, describe, it } from 'node:test'
 import { namespaces, registryPorts } from '../e2e/names.ts'
 import { eventually } from '../support/eventually.ts'
 import { eksLayout } from '../support/kube/layouts.ts'
-import { type E2eLab, skip, startE2eLab } from './kubernetes/e2e-lab.ts'
+import { type E2eLab, only, skip, startE2eLab } from './kubernetes/e2e-lab.ts'
 
 const layout = eksLayout(3)
-const only = (...names: string[]) => names.map((name) => `--only=${name}`)
 
 describe('the acceptance suite on a containerd that discards layers', { skip }, () => {
   let lab: E2eLab

@@ -16,6 +16,9 @@ import { projectDir } from '../../support/project.ts'
 const programs = await findKubernetes()
 export const skip = 'missing' in programs && programs.missing
 
+/** The options that select these promises of the suite. */
+export const only = (...names: string[]) => names.map((name) => `--only=${name}`)
+
 /** Called when the suite reports a step. `interrupt` sends it SIGINT. */
 type StepListener = (name: string, interrupt: () => void) => unknown
 

@@ -26,9 +26,10 @@ it('an unknown time is infinite, and a failure is not cached', async () => {
 
 it('logs why a read has failed, also if it was late', async (test) => {
   test.mock.timers.enable({ apis: ['setTimeout'] })
-  const log = { ...recordingLog(), warn: test.mock.fn() }
+  const log = recordingLog()
   const time = namespaceTimes(() => new Promise(() => {}), log)(pod)
   test.mock.timers.tick(3_000)
   assert.equal(await time, Infinity)
-  assert.deepEqual(log.warn.mock.calls[0]?.arguments[0], { namespace: 'shop', error: 'no result within 3 s' })
+  const warning = log.lines.find(({ level }) => level === 'warn')
+  assert.deepEqual(warning?.fields, { namespace: 'shop', error: 'no result within 3 s' })
 })
